@@ -48,6 +48,7 @@ type Client struct {
 	failingSince time.Time               // start of the current run of failures; zero if the last request succeeded
 	lastProbe    time.Time               // when addReadyNodesLocked last started to connect
 	lastWarning  time.Time               // when the failures were last logged
+	lastStall    time.Time               // when a producer last logged that its records are waiting
 }
 
 // New returns a client for the cluster that the nodes in cfg.Addrs belong to. It returns an error if cfg is invalid.
@@ -188,18 +189,25 @@ func (c *Client) recordFailure(n *conn, err error) {
 		c.addReadyNodesLocked()
 	}
 	c.rotateFromLocked(n)
-	now := time.Now()
 	if c.failingSince.IsZero() {
-		c.failingSince = now
+		c.failingSince = time.Now()
 	}
-	warn := now.Sub(c.failingSince) > warnAfter && now.Sub(c.lastWarning) > warnInterval
-	if warn {
-		c.lastWarning = now
-	}
+	lasting := time.Since(c.failingSince) > warnAfter
 	c.mu.Unlock()
-	if warn {
+	if lasting && c.mayWarn(&c.lastWarning) {
 		c.cfg.Logger.Warn("requests to the cluster are failing; retrying", "node", n.addr, "err", err)
 	}
+}
+
+// mayWarn reports whether warnInterval has passed since *last, and if so resets it. c.mu guards *last.
+func (c *Client) mayWarn(last *time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(*last) <= warnInterval {
+		return false
+	}
+	*last = time.Now()
+	return true
 }
 
 // rotateFromLocked switches to the next node if n is the current one. The caller must hold c.mu.

@@ -57,6 +57,10 @@ type conn struct {
 	mu      sync.Mutex
 	dialErr error    // error of the last dial, or nil; guarded by mu
 	socket  net.Conn // result of the last successful dial; guarded by mu
+	// handshakeErr is the Err method of the context of the handshake in progress, or nil. handshakeTimedOut describes the
+	// last handshake that has ended. Guarded by mu.
+	handshakeErr      func() error
+	handshakeTimedOut bool
 	// See leaveForeignNode. Guarded by mu.
 	foreignUntil, lastForeignWarning time.Time
 }
@@ -120,8 +124,11 @@ func (n *conn) dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := n.connect(ctx, addr)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.noteHandshakeLocked()
 	if n.dialErr = err; err == nil {
-		n.socket = c
+		n.socket, n.handshakeErr = c, ctx.Err // gRPC also uses ctx for the handshake, and cancels it afterward.
+	} else {
+		n.handshakeTimedOut = false
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		n.dialErr = op.Err // drop the address, which the final message already contains
@@ -129,10 +136,30 @@ func (n *conn) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return c, err
 }
 
+// errHandshakeTimeout means that a host accepted the connection and then sent nothing, as it does for a paused process.
+// gRPC reports that in the same way as a server of another protocol.
+var errHandshakeTimeout = errors.New("the handshake timed out")
+
+// lastDialErr returns why the last attempt to connect failed, if it did so in the dial or with errHandshakeTimeout.
 func (n *conn) lastDialErr() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.noteHandshakeLocked(); n.handshakeTimedOut {
+		return errHandshakeTimeout
+	}
 	return n.dialErr
+}
+
+func (n *conn) noteHandshakeLocked() {
+	if n.handshakeErr != nil && n.handshakeErr() != nil {
+		n.handshakeTimedOut, n.handshakeErr = errors.Is(n.handshakeErr(), context.DeadlineExceeded), nil
+	}
+}
+
+// isUnreachable reports whether a request failed with err because it could not connect. A node that is only slow to
+// complete the handshake does not count, because it may resume at any time.
+func (n *conn) isUnreachable(err error) bool {
+	return notSent(err) && status.Code(err) == codes.Unavailable && !errors.Is(n.lastDialErr(), errHandshakeTimeout)
 }
 
 func (n *conn) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {

@@ -58,8 +58,8 @@
 // [Error], [PartitionError] or [RecordError] to get the details. Error messages are not part of the API and may change.
 //
 // The client retries transient errors until the context's deadline, or for [Config].RequestTimeout if the context has
-// none. A call fails sooner if no node is reachable at all. If a node returned an error before the deadline, the call
-// reports that error.
+// none. A call fails sooner if no node is reachable at all, but it waits for one that accepts connections without
+// responding. If a node returned an error before the deadline, the call reports that error.
 //
 // Each attempt of an idempotent request is limited to 10 s or half of the remaining time, which leaves time to try
 // another node. After it has tried every node, the client backs off for 50 ms to 1 s. It pings a connection that has

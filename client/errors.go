@@ -228,10 +228,15 @@ func fromStatus(err error, addr string, sent bool, dialErr error) error {
 			e.RetryDelay = d.GetRetryDelay().AsDuration()
 		}
 	}
+	if e.Code == codes.DeadlineExceeded && e.NotSent {
+		e.Message = "timed out while connecting to " + addr
+	}
 	if e.Code == codes.Unavailable && e.Reason == "" {
 		switch text, tlsHint := st.Message(), secure.Explain(addr, st.Message()); {
 		case sent:
 			e.Message = "lost the connection to " + addr
+		case errors.Is(dialErr, errHandshakeTimeout):
+			e.Message = addr + " accepted the connection but did not respond; the node may be paused or overloaded"
 		case tlsHint != "":
 			e.Message = tlsHint
 		case strings.Contains(text, "server preface"), strings.Contains(text, "HTTP/1.1 header"): // grpc-go's messages for a server that does not speak HTTP/2

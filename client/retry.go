@@ -39,7 +39,7 @@ func retryable(err error, policy retryPolicy) bool {
 		return false
 	}
 	if e.NotSent {
-		return e.Code == codes.Unavailable
+		return e.Code == codes.Unavailable || e.Code == codes.DeadlineExceeded
 	}
 	switch e.Code {
 	case codes.Unavailable:
@@ -162,7 +162,7 @@ func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(con
 			return out, nil
 		}
 		unreachable++
-		if !notSent(err) {
+		if !node.isUnreachable(err) {
 			unreachable = 0
 		}
 		bestErr = moreTelling(bestErr, err)

@@ -42,6 +42,7 @@ type sender struct {
 	active       []*queue // queues that have batches
 	inFlight     []*batch // batches that await a response on the stream, in order
 	lastProgress time.Time
+	lastAck      time.Time
 	responded    bool // a response arrived in the current session
 	// forwardedTopic is the topic of a write that the node had to forward to the shard's leader, or is empty.
 	forwardedTopic string
@@ -117,6 +118,7 @@ func (s *sender) run() {
 		delay := max(backoffAfter(s.failures), retryDelay(err))
 		s.failures++
 		s.expire(err)
+		s.warnIfStalled(err)
 		_ = pause.For(ctx, delay) // the loop condition checks ctx
 	}
 	s.abandon()

@@ -62,6 +62,7 @@ func (s *sender) applyResponse(res *streamhousev1.ProduceStreamResponse) ([]resu
 		}
 		q.remove(b)
 		q.heldResults = append(q.heldResults, result{b, offset, nil})
+		s.lastAck = s.lastProgress
 		s.splitBytes = s.p.splitBytes(b, res.GetQuotaTime().AsDuration())
 	case reasonOf(err) == reasonDuplicate: // an earlier attempt stored the batch
 		q.remove(b)

@@ -3,7 +3,30 @@ package main
 import (
 	"context"
 	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
+
+// slowStepAfter is how long a step may take before the user is told what the command is waiting for.
+const slowStepAfter = 5 * time.Second
+
+// noteIfSlow prints a notice unless stop is called within slowStepAfter. It is for steps that need a quorum: a node that
+// lacks one keeps a request until its deadline, so there is no error that the client could report earlier.
+func (a *app) noteIfSlow(ctx context.Context, step string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if pause.For(ctx, slowStepAfter) == nil {
+			a.logf(`still waiting to %s; the cluster may lack a quorum, which "streamhouse cluster status" would show`, step)
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
 
 // noticeHandler is a slog.Handler that prints each warning, such as a client retry, as one plain line.
 type noticeHandler struct {

@@ -243,6 +243,7 @@ func (a *app) produce(ctx context.Context, job *produceJob) error {
 func (a *app) checkProduce(ctx context.Context, j *produceJob, admin *client.Admin) error {
 	ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
 	defer cancel()
+	defer a.noteIfSlow(ctx, "find or create topic "+j.topic)()
 	n, err := a.ensureTopic(ctx, admin, j.topic, j.create)
 	if err != nil {
 		return err

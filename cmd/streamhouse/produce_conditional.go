@@ -64,7 +64,9 @@ func (a *app) produceConditional(ctx context.Context, job *produceJob, cl *clien
 	ctx, cancel := context.WithTimeout(ctx, job.conn.timeout)
 	defer cancel()
 	start := time.Now()
+	stopNote := a.noteIfSlow(ctx, "write to topic "+w.Topic)
 	next, err := cl.ProduceConditional(ctx, w)
+	stopNote()
 	result := tally.Result{Topic: w.Topic, Seconds: time.Since(start).Seconds(), Partitions: []tally.Partition{}}
 	unknownOutcomes := 0
 	switch {
