@@ -60,7 +60,15 @@ func observeRecords(t *testing.T, v *version) comparison {
 		}
 	}
 	write()
-	want := v.decodeSamples(t, v.program, "", len(inputs))
+	encoding := "prefixed"
+	if v.hasQueues() {
+		encoding = "bare"
+	}
+	byDefault := v.decodeSamples(t, v.program, "", len(inputs))
+	want := map[string][]decodedSample{"": byDefault, encoding: byDefault}
+	if v.selectsAvroEncoding() { // Such a release reports an ambiguity only if no encoding is selected.
+		want[encoding] = v.decodeSamples(t, v.program, encoding, len(inputs))
+	}
 	v.node.Stop()
 	v.node.Binary = ""
 	v.node.Start()
@@ -68,17 +76,13 @@ func observeRecords(t *testing.T, v *version) comparison {
 	write()
 
 	c := comparison{make(behavior), make(behavior)}
-	encoding := "prefixed"
-	if v.hasQueues() {
-		encoding = "bare"
-	}
 	for how, selected := range map[string]string{"by default": "", "in its own encoding": encoding} {
 		for i, got := range v.decodeSamples(t, harness.Binary(t), selected, 2*len(inputs)) {
 			input := fmt.Sprintf("%s, copy %d, %s", inputs[i%len(inputs)], 1+i/len(inputs), how)
 			if decoded, _ := got.http["value_decoded"].(map[string]any); selected == "" && got.command["value_ambiguity"] != nil && decoded["ambiguity"] != nil {
 				input += ", reported as ambiguous"
 			}
-			c.before[input], c.now[input] = want[i%len(inputs)].meaning(), got.meaning()
+			c.before[input], c.now[input] = want[selected][i%len(inputs)].meaning(), got.meaning()
 		}
 	}
 	return c

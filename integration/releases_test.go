@@ -43,6 +43,9 @@ func (r release) hasQueues() bool { return r.featureLevel >= fsm.FeatureLevelQue
 // hasCordons reports whether the release has cordons, and mirrors that can be altered.
 func (r release) hasCordons() bool { return r.featureLevel >= fsm.FeatureLevelMirrorChanges }
 
+// selectsAvroEncoding reports whether the release has --avro-bytes.
+func (r release) selectsAvroEncoding() bool { return r.featureLevel >= fsm.FeatureLevelFloors }
+
 func releasesWith(feature func(release) bool) []release {
 	return slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !feature(r) })
 }
