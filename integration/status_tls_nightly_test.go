@@ -32,8 +32,9 @@ func TestStatusNamesAnExpiredCertificate(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Options{})
 	n1, n3 := c.Nodes[0], c.Nodes[2]
-	files := n1.NewTLSFiles(harness.CA, 20*time.Second) // The node reloads its files within half of that time.
-	n1.Mount(files)
+	n1.Stop() // Open connections would keep the previous certificate.
+	n1.Mount(n1.NewTLSFiles(harness.CA, 20*time.Second))
+	n1.Start()
 	harness.Eventually(t, 2*syncTimeout, "the status blames the certificate of n1", func(ctx context.Context) error {
 		problems := strings.Join(getClusterState(ctx, t, n3).Health.Problems, "\n")
 		require.NotContains(t, problems, "n1 is unfit to lead: its network")

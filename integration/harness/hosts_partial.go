@@ -7,4 +7,6 @@ func (h *Hosts) DropNewConnections(to *Node) error {
 }
 
 // DropUDP drops the UDP packets that a node receives, as a firewall does that allows only TCP on the gossip port.
-func (h *Hosts) DropUDP(to *Node) error { return h.addRule(to, "-i", "eth0", "-p", "udp", "-j", "DROP") }
+func (h *Hosts) DropUDP(to *Node) error {
+	return h.addRule(to, "-i", "eth0", "-p", "udp", "-j", "DROP")
+}
