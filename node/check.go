@@ -84,7 +84,8 @@ func (c *checker) checkDataFiles() error {
 		}
 		if info, err := entry.Info(); err == nil && !warned && disk.Owner(info) != disk.Owner(top) {
 			warned = true
-			c.log.Warn("a file belongs to another user than the data directory; repeat the check as the node's user", "file", path)
+			c.log.Warn("a file belongs to another user than the data directory; repeat the check as the node's user",
+				"reason", fmt.Sprintf("%s belongs to uid %d", path, disk.Owner(info)))
 		}
 		return nil
 	}

@@ -221,7 +221,11 @@ func (a *app) nodeRows(c client.Cluster, r health.Report) *output.Rows {
 		if n.State != client.NodeActive {
 			state = a.style.Warn(state)
 		}
-		rows.Add(n.ID, state, alive, n.Zone, role, n.Replicas, n.Leaders, a.lossText(n, r.StopImpacts[n.ID]),
+		replicas := strconv.Itoa(n.Replicas)
+		if r.ShardsUnknown {
+			replicas = output.Unknown
+		}
+		rows.Add(n.ID, state, alive, n.Zone, role, replicas, n.Leaders, a.lossText(n, r.StopImpacts[n.ID]),
 			n.GRPCAddr, n.HTTPAddr, n.RaftAddr, n.Report.Version, levelText(n), a.fitnessText(c.Fitness[n.ID]))
 	}
 	return rows
