@@ -29,12 +29,15 @@ var overloadAlerts = []string{"ProduceLatencyHigh", "LogWriteSlow", "S3LatencyHi
 var (
 	readersFillLinkRow = row{
 		name: "readers-fill-link", situation: "24 consumers replay one partition, and fill the link of its leader n1.",
-		inject:       func(c *cluster) { fillLink(c, 24, replayQueue) },
+		prepare: func(c *cluster) func() {
+			c.limitLinks(replayQueue)
+			return func() { fillLink(c, 24) }
+		},
 		keepsLeaders: true, busy: "its network link is saturated", hold: loadHold, tolerated: overloadAlerts,
 	}
 	readersExhaustCPURow = row{
 		name: "readers-exhaust-cpu", situation: "All nodes have the same CPU limit, and consumers of one partition exhaust that of n1.",
-		inject:       exhaustCPU,
+		prepare:      exhaustCPU,
 		keepsLeaders: true, busy: "it reaches its container's CPU limit", hold: loadHold, tolerated: overloadAlerts,
 	}
 	cpuLimitRow = row{
@@ -43,23 +46,26 @@ var (
 	}.makesUnfit(fitness.Starved, "n1")
 )
 
-// fillLink gives all nodes equal links, and starts consumers that would read faster than that.
-func fillLink(c *cluster, consumers int, queue time.Duration) {
-	partition := c.fillHotPartition(300, 100)
+// limitLinks gives all nodes equal links. It must run before they start, because it interrupts their traffic.
+func (c *cluster) limitLinks(queue time.Duration) {
 	for _, n := range c.Nodes {
 		c.Hosts.LimitLink(n, replayBitsPerSecond, queue)
 	}
-	c.startReplays(consumers, partition)
 }
 
+// fillLink starts consumers that would read faster than the link allows.
+func fillLink(c *cluster, consumers int) { c.startReplays(consumers, c.fillHotPartition(300, 100)) }
+
 // exhaustCPU starts consumers that fetch one small batch at a time, which costs much CPU time and little bandwidth.
-func exhaustCPU(c *cluster) {
-	partition := c.fillHotPartition(2000, 1)
-	for _, n := range c.Nodes {
-		c.Hosts.LimitLink(n, replayBitsPerSecond, replayQueue)
-		c.onHeal(harness.LimitCPU(c.tb, n.Process(), 0.2))
+func exhaustCPU(c *cluster) func() {
+	c.limitLinks(replayQueue)
+	return func() {
+		partition := c.fillHotPartition(2000, 1)
+		for _, n := range c.Nodes {
+			c.onHeal(harness.LimitCPU(c.tb, n.Process(), 0.2))
+		}
+		c.startReplays(24, partition, kgo.FetchMaxPartitionBytes(1))
 	}
-	c.startReplays(24, partition, kgo.FetchMaxPartitionBytes(1))
 }
 
 // limitCPU also adds many small writes, which cost each replica about the same.

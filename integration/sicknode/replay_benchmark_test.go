@@ -60,11 +60,12 @@ func measureReplays(b *testing.B, binary string, consumers int, queue time.Durat
 		for _, n := range c.Nodes {
 			n.Binary = binary
 		}
+		c.limitLinks(queue)
 		return nil
 	}})
 	c.createTopic("other", nil)
 	elections := c.electionsWon()
-	fillLink(c, consumers, queue)
+	fillLink(c, consumers)
 
 	var mu sync.Mutex
 	var latencies []time.Duration
