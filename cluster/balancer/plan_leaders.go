@@ -47,7 +47,8 @@ func (p *planner) transferable(s *shardModel, to *nodeModel) bool {
 	_, inSync := p.groups[s.Shard].inSyncOn(to.id)
 	touched := slices.ContainsFunc(p.actions, func(a action) bool { return a.FromShard == s.Shard || a.ToShard == s.Shard })
 	fit := to.handicap <= s.node.handicap && p.nodes[to.id].fitness.Phase == fitness.Trusted
-	return inSync && fit && !touched && !s.hasPinned && s.hot == nil && p.now.Sub(p.history.transferredAt[s.Shard]) >= p.cooldown
+	busier := p.nodes[to.id].fitness.Busy != 0 && p.nodes[s.node.id].fitness.Busy == 0
+	return inSync && fit && !busier && !touched && !s.hasPinned && s.hot == nil && p.now.Sub(p.history.transferredAt[s.Shard]) >= p.cooldown
 }
 
 // leaderCountsEven reports whether no node leads two shards more than another. Otherwise the controller, which evens

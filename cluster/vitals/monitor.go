@@ -107,6 +107,7 @@ func (m *Monitor) sample(late time.Duration) (s fitness.Sample, peers []fitness.
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.Add(fitness.Sample{Figures: m.addReadingLocked(now)})
+	s.CPUCapacity = uint32(now.CPUs * float64(fitness.Tick.Milliseconds()))
 	s.Add(fitness.Sample{Figures: m.links.take()})
 	s.Add(fitness.Sample{Figures: m.store})
 	for _, p := range members {

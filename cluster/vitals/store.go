@@ -22,8 +22,9 @@ func (m *Monitor) probeStore(ctx context.Context) {
 			result[fitness.StoreProbe], result[fitness.FailedUploadKiB] = 1, uint32((uploadBytes+1023)>>10)
 			timedOut, err := m.tryStore(ctx, result[fitness.FailedUploadKiB])
 			failed = err != nil
+			own := m.cfg.Gossip.Fitness(m.cfg.NodeID)
 			switch {
-			case timedOut && m.cfg.Gossip.Fitness(m.cfg.NodeID).Busy != 0: // The probe has waited behind the node's own work.
+			case timedOut && own.Congested() && !own.Faults.Has(fitness.StoreUnavailable): // It has waited behind the node's work.
 				result = fitness.Figures{}
 			case failed:
 				result.Observe(fitness.StoreProbe, fitness.StoreTimeout)

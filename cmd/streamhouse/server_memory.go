@@ -1,7 +1,6 @@
 package main
 
 import (
-	"math"
 	"os"
 	"runtime/debug"
 	"time"
@@ -20,19 +19,16 @@ func followMemoryLimit() {
 		return
 	}
 	var readAt time.Time
-	current := int64(math.MaxInt64)
+	var current int64
 	follow := func() {
 		if time.Since(readAt) < memoryLimitInterval {
 			return
 		}
 		readAt = time.Now()
-		limit := int64(math.MaxInt64)
-		if container := cgroup.Self().MemoryLimit(); container > 0 {
-			limit = node.HeapLimit(container)
-		}
-		if limit != current { // Setting it stops the world.
-			current = limit
-			debug.SetMemoryLimit(limit)
+		// A failed reading, as at the limit of open files, looks like no limit, and must not lift the last one.
+		if container := cgroup.Self().MemoryLimit(); container > 0 && container != current {
+			current = container
+			debug.SetMemoryLimit(node.HeapLimit(container))
 		}
 	}
 	follow()

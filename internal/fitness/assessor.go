@@ -29,6 +29,8 @@ const (
 	slowWrite    = 50 * time.Millisecond
 	minSlowDelay = 200 * time.Millisecond
 	margin       = 4
+	// throttlePeriod is the longest that a container's CPU limit normally stops a process at a time.
+	throttlePeriod = 100 * time.Millisecond
 	// confirmTicks gives the peers time to measure and announce. A probe of the store takes longer.
 	confirmTicks      = 3
 	storeConfirmTicks = 10
@@ -43,6 +45,8 @@ type Sample struct {
 	RejectsWrites bool
 	// LostLeadership means that a leadership ended without a transfer.
 	LostLeadership bool
+	// CPUCapacity is the highest CPUTime that the node could have, or 0 if that is unknown.
+	CPUCapacity uint32
 }
 
 // Add merges the measurements of another part of the node.
@@ -79,6 +83,8 @@ type Assessor struct {
 	// busy holds the causes that the node's own work imitates.
 	busy      Causes
 	inherited inheritance
+	// cpuCapacity is the last Sample.CPUCapacity.
+	cpuCapacity uint32
 	// crashes holds the restarts after a crash, until a peer has been compared with them.
 	crashes  []time.Time
 	recovery recovery
@@ -102,6 +108,7 @@ func NewAssessor(lease time.Duration, crashes []time.Time) *Assessor {
 // Assess adds the sample of one Tick, and returns the state to announce.
 func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	a.record(s.Figures)
+	a.cpuCapacity = s.CPUCapacity
 	evident := a.confirmEvident(s, peers)
 	a.compare(peers)
 	state := State{Known: true, Faults: a.rootCauses(a.faults | evident), Busy: a.busy}
@@ -132,7 +139,7 @@ func (a *Assessor) confirmEvident(s Sample, peers []Peer) (evident Causes) {
 // compare starts and ends the faults that only a comparison with the peers can show.
 func (a *Assessor) compare(peers []Peer) {
 	witnesses := slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Figures == Figures{} })
-	a.inherited.update(slices.ContainsFunc(rules, func(r rule) bool { return delays.Has(r.cause) && a.isSlow(r) }), peers)
+	a.inherit(peers)
 	a.busy = a.busyCauses(peers, witnesses)
 	for _, r := range rules {
 		a.judge(r, witnesses)
@@ -171,7 +178,7 @@ func (a *Assessor) record(f Figures) {
 		case paused && sign != Pause:
 			v = 0
 		case sign == DiskWrite && v > 0 && f[Pause] >= millis(slowWrite)/margin: // Its limit is below that of Pause.
-			v -= min(f[Pause], v-1)
+			v -= min(f[Pause], millis(throttlePeriod), v-1)
 		}
 		a.history[sign].add(v)
 	}

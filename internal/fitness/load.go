@@ -12,9 +12,9 @@ import (
 // names the kinds of load that can cause its delay. If such a load is heavy, the delay is a fault only if a peer carries at
 // least as much without that delay. Otherwise the node is busy, which is announced but moves nothing.
 //
-// The comparison can err, for example if a peer carries as many bytes for fewer clients. A node therefore inherits the
-// benefit of the doubt when a peer has just become slow or has stopped being slow, because that peer's work may have come
-// here. It keeps this benefit for as long as it is slow itself, so the work moves at most once.
+// The comparison can err, for example if a peer carries as many bytes for fewer clients. If a node's work has grown just
+// when a peer became slow or stopped being slow, the node therefore assumes that it has inherited that peer's work, and
+// skips the comparison for as long as it is slow. The work thus moves at most once.
 
 // heavyLoad holds, for each sign that measures work, the least value that can explain a delay. A device that less work
 // saturates is too slow for a leader.
@@ -27,9 +27,12 @@ const delays Causes = 1<<Starved | 1<<Network | 1<<DiskSlow | 1<<CommitsSlow
 // that it shares with many consumers.
 const busyStalledAfter = 3 * StalledAfter
 
+// Congested reports whether the node's own work delays everything that it sends, by filling its link or its CPUs.
+func (s State) Congested() bool { return s.Busy&Of(Network, Starved) != 0 }
+
 // StallLimit returns how long a Raft group that the node leads may stand still before it counts as stalled.
 func (s State) StallLimit() time.Duration {
-	if s.Busy != 0 {
+	if s.Congested() {
 		return busyStalledAfter
 	}
 	return StalledAfter
@@ -38,28 +41,42 @@ func (s State) StallLimit() time.Duration {
 // inheritance tracks whether the node may be slow under the work that has made another node slow before.
 type inheritance struct {
 	slowPeers int
+	// ticksLeft is how long the last change of slowPeers still counts, and before holds the node's loads before it.
 	ticksLeft int
+	before    Figures
+	// slowCommits is set while commits are slow after a peer has yielded for that. It is the only delay that a follower
+	// cannot measure, so it needs no evidence of more work.
+	slowCommits bool
 }
 
-// update adds one tick. slow is whether any of the node's own delays is over its limit.
-func (h *inheritance) update(slow bool, peers []Peer) {
-	slowPeers := 0
+// inherit adds one tick to a.inherited.
+func (a *Assessor) inherit(peers []Peer) {
+	h, slowPeers := &a.inherited, 0
 	for _, p := range peers {
 		if (p.Faults|p.Busy)&delays != 0 {
 			slowPeers++
 		}
 	}
+	if h.ticksLeft == 0 {
+		for load := range signCount {
+			h.before[load] = a.history[load].usual()
+		}
+	}
+	slow := slices.ContainsFunc(rules, func(r rule) bool { return delays.Has(r.cause) && a.isSlow(r) })
 	switch {
-	case slowPeers != h.slowPeers:
+	case slowPeers != h.slowPeers, h.ticksLeft > 0 && slow:
 		h.slowPeers, h.ticksLeft = slowPeers, historyTicks
-	case h.ticksLeft > 0 && slow:
-		h.ticksLeft = historyTicks
 	case h.ticksLeft > 0:
 		h.ticksLeft--
 	}
+	yielded := slices.ContainsFunc(peers, func(p Peer) bool { return (p.Faults | p.RecoversFrom).Has(CommitsSlow) })
+	h.slowCommits = a.history[Commit].repeated() >= a.limits[Commit] && (h.slowCommits || yielded)
 }
 
-func (h *inheritance) applies() bool { return h.ticksLeft > 0 }
+// includes reports whether a load has grown by more than a quarter since a peer's work may have come here.
+func (h *inheritance) includes(load Sign, now uint32) bool {
+	return h.ticksLeft > 0 && now > h.before[load]+h.before[load]/4
+}
 
 // busyCauses returns the faults that the node would appear to have, but that its own work explains.
 func (a *Assessor) busyCauses(peers, witnesses []Peer) (busy Causes) {
@@ -79,14 +96,13 @@ func (a *Assessor) isSlow(r rule) bool { return a.history[r.sign].repeated() >= 
 // workExplains reports whether one of the rule's loads can be the reason for its delay.
 func (a *Assessor) workExplains(r rule, witnesses []Peer) bool {
 	return slices.ContainsFunc(r.loads, func(load Sign) bool {
-		own := a.history[load].repeated()
-		heavy := own >= heavyLoad[load]
+		own, heavy := a.history[load].repeated(), heavyLoad[load]
+		if load == CPUTime { // A process that is paused while it uses a small share of its CPUs has lost them to another.
+			heavy = max(heavy, a.cpuCapacity/margin)
+		}
 		matched := slices.ContainsFunc(witnesses, func(p Peer) bool {
 			return p.Figures[load] >= own && p.Figures[r.sign] < a.limits[r.sign]
 		})
-		if a.inherited.applies() {
-			return heavy || !matched && own >= heavyLoad[load]/margin
-		}
-		return heavy && !matched
+		return own >= heavy && !matched || own >= heavy/margin && a.inherited.includes(load, own)
 	})
 }

@@ -2,6 +2,7 @@ package fitness
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -102,4 +103,34 @@ func TestThrottlingIsNoSlowDisk(t *testing.T) {
 		})
 		require.Equal(t, [3]Causes{want}, m.blamed, "throttled for %d ms", pause)
 	}
+}
+
+func TestBusyPeerHidesNoFaultOfANodeWhoseWorkIsUnchanged(t *testing.T) {
+	m, work := newModel(), Sample{Figures: Figures{DiskKiB: 50_000}}
+	with := func(node int, f Figures) func(int) Sample {
+		return func(i int) Sample {
+			s := only(node, Sample{Figures: f})(i)
+			s.Add(work)
+			return s
+		}
+	}
+	m.run(historyTicks, with(0, Figures{}))
+	m.run(8, with(0, Figures{CPUTime: 1900, Pause: 210}))
+	require.Equal(t, Of(Starved), m.states[0].Busy)
+	m.run(7, with(1, Figures{DiskWrite: 300}))
+	require.Equal(t, Of(DiskSlow), m.states[1].Faults)
+}
+
+func TestPauseAtASmallShareOfTheCPUsIsAFault(t *testing.T) {
+	a, now := NewAssessor(500*time.Millisecond, nil), time.Unix(1e9, 0)
+	idle := Peer{State: State{Known: true, Figures: Figures{Pause: 50, CPUTime: 20}}}
+	var state State
+	for range 7 {
+		state = a.Assess(now, Sample{Figures: Figures{CPUTime: 300, Pause: 600}, CPUCapacity: 16_000}, []Peer{idle, idle})
+	}
+	require.Equal(t, Of(Starved), state.Faults)
+}
+
+func TestSlowCommitsAloneDoNotDelayAStepDown(t *testing.T) {
+	require.Equal(t, StalledAfter, State{Busy: Of(CommitsSlow, DiskSlow)}.StallLimit())
 }

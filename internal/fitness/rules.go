@@ -32,11 +32,10 @@ var rules = []rule{
 	{StoreUnavailable, StoreProbe, storeConfirmTicks, nil, func(_ *Assessor, peers []Peer) (uint32, bool) {
 		return best(peers, StoreProbe)
 	}},
-	// A commit waits for the followers, so every kind of delay at a peer can explain it. It is also the only delay that
-	// a follower cannot measure, so inherited work explains it at any load.
+	// A commit waits for the followers, so every kind of delay at a peer can explain it.
 	{CommitsSlow, Commit, confirmTicks, []Sign{LedKiB, SentKiB, ReceivedKiB, CPUTime}, func(a *Assessor, peers []Peer) (uint32, bool) {
 		value, count := worst(peers, Commit, DiskWrite, BestLink, Pause)
-		inherited := a.inherited.applies() && a.history[Commit].typical() < millis(StalledAfter)
+		inherited := a.inherited.slowCommits && a.history[Commit].typical() < millis(StalledAfter)
 		return value, count > 1 && !inherited
 	}},
 }

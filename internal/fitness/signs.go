@@ -83,6 +83,9 @@ func (s *series) current() uint32 { return s.highest(1, 1, currentTicks) }
 func (s *series) typical() uint32  { return s.highest(3, recentCount, recentTicks) }
 func (s *series) repeated() uint32 { return s.highest(2, recentCount, recentTicks) }
 
+// usual returns the median of the whole history.
+func (s *series) usual() uint32 { return s.highest(historyTicks/2, historyTicks, historyTicks) }
+
 // pessimistic returns the figure that the other nodes compare themselves with. It rises immediately and falls late, so
 // that a shared fault is seen as shared even if it starts, ends or flickers at different times on each node.
 func (s *series) pessimistic() uint32 {

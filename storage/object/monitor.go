@@ -150,7 +150,7 @@ func (m *Monitor) recordResponseLocked(now time.Time, latency time.Duration) {
 	switch {
 	case latency >= slowResponse:
 		m.lastSlow = now
-	case latency < promptResponse:
+	case latency <= promptResponse:
 		m.lastResponse = now
 	}
 }

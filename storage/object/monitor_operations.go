@@ -1,6 +1,9 @@
 package object
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // operationHealth tracks the failures of each kind of request by itself. Permissions, keys and gateways treat the kinds
 // differently, so uploads that succeed say nothing about downloads.
@@ -24,13 +27,16 @@ func (h operationHealth) fail(op string, now time.Time, err error) {
 	h[op] = f
 }
 
-// succeed ends the failures of one kind of request. If there were any, the outage was probably a general one, so the others
+// succeed ends the failures of one kind of request. If they had lasted, the outage was probably a general one, so the others
 // end too. They would otherwise last until the next request of their kind.
 func (h operationHealth) succeed(op string) {
-	if _, failed := h[op]; failed && op != opList && op != opDelete {
+	if f := h[op]; f.last.Sub(f.first) >= unavailableAfter && slices.Contains(clientOperations, op) {
 		for _, other := range clientOperations {
 			delete(h, other)
 		}
+	}
+	if op == opGet { // A HEAD needs nothing that a GET does not.
+		delete(h, opHead)
 	}
 	delete(h, op)
 }

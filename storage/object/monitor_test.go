@@ -181,6 +181,9 @@ func TestSuccessHidesNoFailureOfAnotherOperation(t *testing.T) {
 				require.NoError(t, b.Put(t.Context(), "a.seg", nil, 1))
 			}
 			for i := range 10 {
+				store.denied[opPut] = true // An isolated failure that a retry repairs is no general outage.
+				require.Error(t, b.Put(t.Context(), "a.seg", nil, 1))
+				store.denied[opPut] = false
 				useStore()
 				require.ErrorContains(t, m.Check(t.Context(), b, "o"), "access denied", op)
 				failing, _ := m.Failing()
