@@ -80,4 +80,7 @@ func TestDescribeGroupsShowsConsumerProtocolMembers(t *testing.T) {
 	var assignment kmsg.ConsumerMemberAssignment
 	require.NoError(t, assignment.ReadFrom(g.Members[0].MemberAssignment))
 	require.Equal(t, []kmsg.ConsumerMemberAssignmentTopic{{Topic: "t", Partitions: []int32{0, 1}}}, assignment.Topics)
+	for _, encoded := range [][]byte{g.Members[0].ProtocolMetadata, g.Members[0].MemberAssignment} {
+		require.Equal(t, []byte{0, 0, 0, 0}, encoded[len(encoded)-4:], "the user data must have the length 0, not -1")
+	}
 }

@@ -97,13 +97,14 @@ func (c *requestContext) describeAsClassic(out *kmsg.DescribeGroupsResponseGroup
 		m := &g.Members[i]
 		d := kmsg.NewDescribeGroupsResponseGroupMember()
 		d.MemberID, d.InstanceID, d.ClientID, d.ClientHost = m.Spec.MemberID, stringOrNull(m.Spec.InstanceID), m.Spec.ClientID, "/"+m.Spec.ClientHost
-		var subscription kmsg.ConsumerMemberMetadata
+		// The user data is empty instead of null, which @platformatic/kafka cannot decode.
+		subscription := kmsg.ConsumerMemberMetadata{UserData: []byte{}}
 		for _, topic := range m.Spec.Topics {
 			if topic != group.NoTopic && len(topic) <= group.MaxKafkaNameBytes {
 				subscription.Topics = append(subscription.Topics, topic)
 			}
 		}
-		var assignment kmsg.ConsumerMemberAssignment
+		assignment := kmsg.ConsumerMemberAssignment{UserData: []byte{}}
 		for _, tp := range c.broker.TopicPartitions(m.Assigned) {
 			assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: tp.Topic, Partitions: tp.Partitions})
 		}
