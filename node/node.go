@@ -53,8 +53,9 @@ const (
 	failedStopTimeout = 10 * time.Second
 )
 
-// ErrRejoin is returned by Run after a removed node has moved its files aside. The caller should then run Successor.
-var ErrRejoin = errors.New("the node was removed from the cluster and must rejoin as a new node")
+// ErrRejoin is returned by Run after a removed node has moved its files aside, or a wiped node has replaced its
+// incarnation. The caller should then run Successor.
+var ErrRejoin = errors.New("the node must join the cluster again with a new incarnation")
 
 // Node is one StreamHouse server.
 type Node struct {
@@ -93,6 +94,7 @@ type Node struct {
 	rejectedConns  prometheus.Counter // rejected connections
 	blockCache     *cache.Cache
 	identity       *bootstrap.IdentityFile
+	filesSetAside  bool
 	bucket         object.Bucket
 	store          *object.Monitor
 	bucketNoRetry  object.Bucket // the object store without retries
@@ -146,7 +148,7 @@ func NewWithEnv(cfg config.Config, env Env) (*Node, error) {
 // Successor returns the node to run after ErrRejoin. It shares this node's logger, and never bootstraps a cluster.
 func (n *Node) Successor() *Node {
 	cfg := n.cfg
-	cfg.BootstrapExpect, cfg.Rejoin = 0, false
+	cfg.BootstrapExpect, cfg.Rejoin = 0, cfg.Rejoin && !n.filesSetAside
 	return newNode(cfg, n.env, n.logger)
 }
 
@@ -201,6 +203,13 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.cfg.Rejoin && len(n.cfg.Join) > 0 && bootstrap.WasRemoved(err) { // without --join, a new node could not find the cluster
 		return n.setAside(st)
 	}
+	if errors.Is(err, bootstrap.ErrNewIncarnation) {
+		if err = n.unwind(st); err == nil {
+			return ErrRejoin
+		}
+		n.log.Error("node failed", "error", err)
+		return err
+	}
 	n.failed.Store(err != nil)
 	if err != nil {
 		n.log.Error("node failed", "error", err)
@@ -229,6 +238,7 @@ func (n *Node) setAside(st *stack) error {
 		n.log.Error("node failed", "error", err)
 		return err
 	}
+	n.filesSetAside = true
 	n.log.Warn("node was removed from the cluster; rejoining as a new node; the old files can be deleted", "old_files", asideDir)
 	return ErrRejoin
 }

@@ -294,7 +294,7 @@ func (f *bootstrapper) joinCluster(ctx context.Context, clusterID string) error 
 	f.cfg.Logger.Info("joining the cluster", "cluster_id", clusterID)
 	err = registerWithRetry(ctx, clusterID, f.cfg.Logger, func(ctx context.Context) error { return f.join(ctx, clusterID, replicaID) })
 	if err != nil {
-		return err
+		return f.resolveRejection(err)
 	}
 	if err := f.files.Create(replicaID); err != nil {
 		return err

@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -43,13 +44,18 @@ func (j *Joiner) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 		return nil, err
 	}
 	view := j.metadata.View()
-	if err := j.check(view, req); err != nil {
+	err := j.check(view, req)
+	if r, ok := errors.AsType[*fsm.Rejection](err); ok && r.Field == incarnationField && req.GetFresh() {
+		known, _ := view.Node(req.GetNodeId())
+		return &nodev1.JoinResponse{ClusterId: view.ClusterID(), LaterIncarnation: known.Incarnation}, nil
+	}
+	if err != nil {
 		return nil, err
 	}
 	if isRegistered(view, req) {
 		return &nodev1.JoinResponse{ClusterId: view.ClusterID(), Index: view.Index()}, nil
 	}
-	_, err := j.metadata.Propose(ctx, fsm.NewCommand(&metav1.RegisterNode{
+	_, err = j.metadata.Propose(ctx, fsm.NewCommand(&metav1.RegisterNode{
 		NodeId:            req.GetNodeId(),
 		Incarnation:       req.GetIncarnation(),
 		MetadataReplicaId: req.GetMetadataReplicaId(),
@@ -149,8 +155,12 @@ func (j *Joiner) checkIncarnation(view *fsm.View, req *nodev1.JoinRequest) error
 	}
 	// ULIDs sort by creation time.
 	if req.GetIncarnation() < known.Incarnation {
-		return reject(reason.WrongNodeState,
-			"node %q has since registered with a newer data directory; empty this --data-dir, or use another --node-id", req.GetNodeId())
+		return &fsm.Rejection{
+			Reason: reason.WrongNodeState, Field: incarnationField,
+			Message: fmt.Sprintf("node %q has since registered with a newer data directory, which its clock dated %s, whereas it dated this one %s; "+
+				"check the node's clock, and then empty this --data-dir, or use another --node-id",
+				req.GetNodeId(), creationTime(known.Incarnation), creationTime(req.GetIncarnation())),
+		}
 	}
 	if j.gossip.IncarnationAlive(req.GetNodeId(), known.Incarnation) {
 		return reject(reason.NodeIDInUse,

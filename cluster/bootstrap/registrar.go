@@ -45,6 +45,7 @@ func (r *registrar) request(clusterID, replicaID string) *nodev1.JoinRequest {
 		FeatureLevel:      fsm.FeatureLevel,
 		Registered:        id.Registered || len(id.MetadataVoters) > 0, // Older versions recorded only the voters.
 		RecoveryId:        id.RecoveryID,
+		Fresh:             id.MetadataReplicaID == "",
 	}
 }
 
@@ -60,7 +61,7 @@ func (r *registrar) register(ctx context.Context, clusterID, replicaID string) e
 	}
 	for _, addr := range r.addrs(clusterID) {
 		err := r.sendJoin(ctx, addr, req)
-		if _, rejected := errors.AsType[*fsm.Rejection](err); err == nil || rejected {
+		if _, rejected := errors.AsType[*fsm.Rejection](err); err == nil || rejected || isPermanentRejection(err, 0) {
 			return err
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
@@ -104,6 +105,9 @@ func (r *registrar) sendJoin(ctx context.Context, addr string, req *nodev1.JoinR
 	if resp.GetClusterId() != req.GetClusterId() {
 		return reject(reason.WrongCluster,
 			"the node at %s belongs to cluster %s; expected cluster %s", addr, resp.GetClusterId(), req.GetClusterId())
+	}
+	if later := resp.GetLaterIncarnation(); later != "" {
+		return &earlyIncarnationError{registered: later}
 	}
 	return nil
 }
@@ -153,7 +157,8 @@ func registerWithRetry(ctx context.Context, clusterID string, log *slog.Logger, 
 func isPermanentRejection(err error, waited time.Duration) bool {
 	r, rejected := errors.AsType[*fsm.Rejection](err)
 	if !rejected {
-		return false
+		_, early := errors.AsType[*earlyIncarnationError](err)
+		return early
 	}
 	switch r.Reason {
 	case reason.NodeIDInUse:

@@ -86,8 +86,8 @@ func (a *app) runNode(ctx context.Context, cfg config.Config) error {
 	observability.CaptureLibraries(n.Logger())
 	limitHeapHeadroom()
 	followMemoryLimit()
-	if err = n.Run(ctx); errors.Is(err, node.ErrRejoin) {
-		err = n.Successor().Run(ctx)
+	for err = n.Run(ctx); errors.Is(err, node.ErrRejoin); err = n.Run(ctx) {
+		n = n.Successor()
 	}
 	a.errorLogged = err != nil && cfg.LogFormat == formatJSON
 	return err

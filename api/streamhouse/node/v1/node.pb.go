@@ -102,7 +102,9 @@ type JoinRequest struct {
 	// joined yet.
 	RecoveryId string `protobuf:"bytes,13,opt,name=recovery_id,json=recoveryId,proto3" json:"recovery_id,omitempty"`
 	// The addresses of all the node's client listeners, by name.
-	Listeners     map[string]string `protobuf:"bytes,14,rep,name=listeners,proto3" json:"listeners,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Listeners map[string]string `protobuf:"bytes,14,rep,name=listeners,proto3" json:"listeners,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// True if the node has no replica yet, and can therefore replace its incarnation. See JoinResponse.later_incarnation.
+	Fresh         bool `protobuf:"varint,15,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -235,13 +237,23 @@ func (x *JoinRequest) GetListeners() map[string]string {
 	return nil
 }
 
+func (x *JoinRequest) GetFresh() bool {
+	if x != nil {
+		return x.Fresh
+	}
+	return false
+}
+
 type JoinResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The metadata log index that includes the registration.
-	Index         uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// Set if a fresh node was not registered because its ID is registered with this incarnation, which sorts after the
+	// node's own. One of the two was generated with a wrong clock. The node must join again with a later one.
+	LaterIncarnation string `protobuf:"bytes,3,opt,name=later_incarnation,json=laterIncarnation,proto3" json:"later_incarnation,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *JoinResponse) Reset() {
@@ -286,6 +298,13 @@ func (x *JoinResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *JoinResponse) GetLaterIncarnation() string {
+	if x != nil {
+		return x.LaterIncarnation
+	}
+	return ""
 }
 
 type ProposeMetadataRequest struct {
@@ -6132,7 +6151,7 @@ var File_streamhouse_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a%streamhouse/meta/v1/transaction.proto\x1a%streamhouse/node/v1/queue_admin.proto\x1a(streamhouse/node/v1/queue_delivery.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1bstreamhouse/v1/mirror.proto\x1a\x1cstreamhouse/v1/scaling.proto\"\xb9\x04\n" +
+	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a%streamhouse/meta/v1/transaction.proto\x1a%streamhouse/node/v1/queue_admin.proto\x1a(streamhouse/node/v1/queue_delivery.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1bstreamhouse/v1/mirror.proto\x1a\x1cstreamhouse/v1/scaling.proto\"\xcf\x04\n" +
 	"\vJoinRequest\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +
 	"\n" +
@@ -6153,14 +6172,16 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"registered\x12\x1f\n" +
 	"\vrecovery_id\x18\r \x01(\tR\n" +
 	"recoveryId\x12M\n" +
-	"\tlisteners\x18\x0e \x03(\v2/.streamhouse.node.v1.JoinRequest.ListenersEntryR\tlisteners\x1a<\n" +
+	"\tlisteners\x18\x0e \x03(\v2/.streamhouse.node.v1.JoinRequest.ListenersEntryR\tlisteners\x12\x14\n" +
+	"\x05fresh\x18\x0f \x01(\bR\x05fresh\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"C\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"2\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12+\n" +
+	"\x11later_incarnation\x18\x03 \x01(\tR\x10laterIncarnation\"2\n" +
 	"\x16ProposeMetadataRequest\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\fR\acommand\"G\n" +
 	"\x17ProposeMetadataResponse\x12\x14\n" +
