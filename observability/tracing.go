@@ -20,6 +20,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/credentials"
 )
 
 const (
@@ -112,11 +113,17 @@ func protocolOf(endpoint *url.URL) string {
 
 // newExporter returns an exporter for the protocol. The exporter reads its other settings from the environment.
 func newExporter(ctx context.Context, protocol string) (sdktrace.SpanExporter, error) {
+	var grpcOptions []otlptracegrpc.Option
+	var httpOptions []otlptracehttp.Option
+	if cfg := exporterTLS(); cfg != nil {
+		grpcOptions = append(grpcOptions, otlptracegrpc.WithTLSCredentials(credentials.NewTLS(cfg)))
+		httpOptions = append(httpOptions, otlptracehttp.WithTLSClientConfig(cfg))
+	}
 	switch strings.ToLower(protocol) {
 	case "grpc":
-		return otlptracegrpc.New(ctx)
+		return otlptracegrpc.New(ctx, grpcOptions...)
 	case "http/protobuf":
-		return otlptracehttp.New(ctx)
+		return otlptracehttp.New(ctx, httpOptions...)
 	default:
 		return nil, fmt.Errorf("%s: %q must be grpc or http/protobuf", envProtocol, protocol)
 	}

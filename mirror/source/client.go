@@ -36,12 +36,13 @@ type Client struct {
 	// throttledUntil maps the ID of a broker to the time.Time at which its last throttle of fetches ends.
 	throttledUntil sync.Map
 
-	mu      iomutex.Mutex
-	kafka   *kgo.Client
-	secret  *secret
-	loaded  time.Time
-	closed  bool
-	readers []*reader
+	mu           iomutex.Mutex
+	kafka        *kgo.Client
+	secret       *secret
+	reloadFailed bool
+	loaded       time.Time
+	closed       bool
+	readers      []*reader
 }
 
 var _ kmsg.Requestor = (*Client)(nil)
@@ -84,8 +85,8 @@ func (c *Client) disconnectLocked() {
 	}
 }
 
-// current returns the connections for the current secret. A secret that was removed or is malformed is an error at once,
-// so that the mistake does not stay hidden until the node restarts.
+// current returns the connections for the current secret. A secret that was removed or is malformed is an error at the
+// second reload in a row. A file that is being rewritten thus interrupts nothing, and a mistake does not stay hidden.
 func (c *Client) current() (*kgo.Client, *secret, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,6 +97,10 @@ func (c *Client) current() (*kgo.Client, *secret, error) {
 		return c.kafka, c.secret, nil
 	}
 	s, err := loadSecret(c.dialer.SecretsDir, c.secretName)
+	if err != nil && c.kafka != nil && !c.reloadFailed {
+		c.reloadFailed, c.loaded = true, time.Now()
+		return c.kafka, c.secret, nil
+	}
 	if err != nil {
 		c.disconnectLocked()
 		return nil, nil, err
@@ -106,7 +111,7 @@ func (c *Client) current() (*kgo.Client, *secret, error) {
 			return nil, nil, Errorf("configure the client for the source: %w", err)
 		}
 	}
-	c.secret, c.loaded = s, time.Now()
+	c.secret, c.loaded, c.reloadFailed = s, time.Now(), false
 	return c.kafka, s, nil
 }
 

@@ -251,6 +251,13 @@ func TestSecretIsRotatedWithoutANewClient(t *testing.T) {
 		require.NoError(t, checkLater())
 		require.Equal(t, logins, s.Requests(kmsg.SASLAuthenticate), "an unchanged secret keeps the connections")
 
+		for range 2 {
+			mountSecret(t, d.SecretsDir, "hos")
+			require.NoError(t, checkLater(), "the file is half written")
+			mountSecret(t, d.SecretsDir, secret+"right")
+			require.NoError(t, checkLater())
+		}
+
 		other, err := issue.NewCA()
 		require.NoError(t, err)
 		require.NoError(t, other.Write(filepath.Join(d.SecretsDir, "ca")))
@@ -258,6 +265,7 @@ func TestSecretIsRotatedWithoutANewClient(t *testing.T) {
 		require.Equal(t, logins, s.Requests(kmsg.SASLAuthenticate), "a broker that is not verified gets no password")
 
 		require.NoError(t, os.Remove(filepath.Join(d.SecretsDir, "old")))
+		require.Error(t, checkLater())
 		require.ErrorContains(t, checkLater(), "secret old: no such file")
 	})
 }

@@ -99,13 +99,31 @@ func (a *azureTokens) GetToken(ctx context.Context, opts policy.TokenRequestOpti
 
 func newAzureTokens(o options) (*azureTokens, error) {
 	core := azureOptions(newTokenClient(o, newTransport(o)))
-	chain, err := azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: core})
+	a, certificate := new(azureTokens), os.Getenv("AZURE_CLIENT_CERTIFICATE_PATH")
+	a.files = watchCredentialFiles(certificate, os.Getenv("AZURE_FEDERATED_TOKEN_FILE"))
+	loaded, _ := a.files.digest()
+	chainOptions := &azidentity.DefaultAzureCredentialOptions{ClientOptions: core}
+	chain, err := azidentity.NewDefaultAzureCredential(chainOptions)
 	if err != nil {
 		return nil, err
 	}
-	a := new(azureTokens)
+	// A chain reads the certificate once, and the federated token every ten minutes. It skips a malformed certificate, which
+	// would make the node switch to another identity.
+	reload := func() {
+		sum, complete := a.files.digest()
+		if sum == loaded || !complete {
+			return
+		}
+		if _, err := azidentity.NewEnvironmentCredential(nil); err != nil && certificate != "" {
+			return
+		}
+		if next, err := azidentity.NewDefaultAzureCredential(chainOptions); err == nil {
+			chain, loaded = next, sum
+		}
+	}
 	a.timeout, a.hint = o.tokenTimeout, "assign an identity, or set "+azureKeyVar+", "+azureSASVar+" or "+azureConnectionVar
 	a.fetch = func(ctx context.Context) (token[azcore.AccessToken], error) {
+		reload()
 		t, err := chain.GetToken(ctx, *a.request.Load())
 		if _, hasIdentity := errors.AsType[*azidentity.AuthenticationFailedError](err); err != nil && !hasIdentity && tokenOutage(ctx).Load() {
 			// The chain skips the managed identity if the metadata service takes more than a second to respond.

@@ -65,6 +65,9 @@ func (b *azureBucket) wrapError(ctx context.Context, name string, err error) err
 		b.tokens.discard() // it has expired or was revoked
 		class = ErrUnavailable
 	}
+	if b.tokens != nil && api.StatusCode == http.StatusForbidden && b.tokens.discardIfReplaced() {
+		class = ErrUnavailable
+	}
 	// The status line carries the message. The body repeats it, and may add the request's signature.
 	_, message, _ := strings.Cut(api.RawResponse.Status, " ")
 	return objectError(b.bucket, name, class, &responseError{status: api.StatusCode, code: api.ErrorCode, message: message})

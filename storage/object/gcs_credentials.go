@@ -30,9 +30,15 @@ func newGoogleTokens(o options) *googleTokens {
 	direct := newTransport(o)
 	direct.Proxy = nil // the metadata server is link-local
 	client, metadataClient := newTokenClient(o, newTransport(o)), newTokenClient(o, direct)
+	path := googleCredentialsPath()
+	// A file that is briefly missing must not make the node switch to the service account of its machine.
+	usesFile := os.Getenv("GOOGLE_APPLICATION_CREDENTIALS") != ""
 	fetch := func(ctx context.Context) (t token[*auth.Token], err error) {
-		if hasGoogleCredentialsFile() {
-			t.value, err = googleFileToken(ctx, client)
+		if _, err := os.ReadFile(path); err == nil {
+			usesFile = true
+		}
+		if usesFile {
+			t.value, err = googleFileToken(ctx, client, path)
 		} else {
 			t.value, err = googleMetadataToken(ctx, metadataClient)
 		}
@@ -43,14 +49,15 @@ func newGoogleTokens(o options) *googleTokens {
 		return t, unless(t.value.Value != "", errNoToken)
 	}
 	return &googleTokens{tokenSource[*auth.Token]{
-		fetch: fetch, timeout: o.tokenTimeout, hint: "set GOOGLE_APPLICATION_CREDENTIALS or attach a service account",
+		fetch: fetch, files: watchCredentialFiles(path), timeout: o.tokenTimeout,
+		hint: "set GOOGLE_APPLICATION_CREDENTIALS or attach a service account",
 	}}
 }
 
-// hasGoogleCredentialsFile reports whether the environment names a file, or gcloud has stored a login.
-func hasGoogleCredentialsFile() bool {
-	if os.Getenv("GOOGLE_APPLICATION_CREDENTIALS") != "" {
-		return true
+// googleCredentialsPath returns the file that the environment names, or else the one in which gcloud stores a login.
+func googleCredentialsPath() string {
+	if path := os.Getenv("GOOGLE_APPLICATION_CREDENTIALS"); path != "" {
+		return path
 	}
 	home := os.Getenv("HOME")
 	if u, err := user.Current(); home == "" && err == nil {
@@ -60,11 +67,13 @@ func hasGoogleCredentialsFile() bool {
 	if runtime.GOOS == "windows" {
 		dir = os.Getenv("APPDATA")
 	}
-	_, err := os.ReadFile(filepath.Join(dir, "gcloud", "application_default_credentials.json"))
-	return err == nil
+	return filepath.Join(dir, "gcloud", "application_default_credentials.json")
 }
 
-func googleFileToken(ctx context.Context, client *http.Client) (*auth.Token, error) {
+func googleFileToken(ctx context.Context, client *http.Client, path string) (*auth.Token, error) {
+	if _, err := os.Stat(path); err != nil { // DetectDefault would fall back to the metadata server.
+		return nil, err
+	}
 	found, err := credentials.DetectDefault(&credentials.DetectOptions{
 		Scopes: []string{storage.DevstorageReadWriteScope}, Client: client,
 		Logger: slog.New(slog.DiscardHandler), // the library's debug messages contain tokens

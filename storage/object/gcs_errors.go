@@ -93,6 +93,8 @@ func (b *gcsBucket) wrapError(ctx context.Context, name string, err error) error
 	case res.status == http.StatusUnauthorized && b.tokens != nil: // the token has expired or was revoked
 		b.tokens.discard()
 		class = ErrUnavailable
+	case res.status == http.StatusForbidden && b.tokens != nil && b.tokens.discardIfReplaced():
+		class = ErrUnavailable
 	case res.status == http.StatusConflict: // a concurrent change of the same object
 		class = ErrUnavailable
 	case res.status == http.StatusBadRequest && strings.Contains(res.message, "CRC32C"): // corrupted in transit

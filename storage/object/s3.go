@@ -89,7 +89,7 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 	if region := l.params["region"]; region != "" {
 		opts = append(opts, config.WithRegion(region))
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, opts...)
+	chain, cfg, err := loadAWSChain(ctx, opts)
 	if err != nil {
 		return nil, l.invalid("%w", err)
 	}
@@ -97,7 +97,7 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 		return nil, l.invalid("no region: add ?region=… or set AWS_REGION")
 	}
 	b := &s3Bucket{
-		bucket: l.bucket, log: log, sse: types.ServerSideEncryption(l.params["sse"]), tokens: newAWSTokens(cfg.Credentials, o),
+		bucket: l.bucket, log: log, sse: types.ServerSideEncryption(l.params["sse"]), tokens: newAWSTokens(chain, o),
 		omitChecksum: cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired,
 	}
 	cfg.Credentials = aws.CredentialsProviderFunc(b.tokens.get)

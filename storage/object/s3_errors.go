@@ -61,6 +61,8 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 		class = ErrThrottled
 	case isTransient(err):
 		class = ErrUnavailable
+	case isRejection(status) && b.tokens.discardIfReplaced(): // The response to a HEAD request does not say why.
+		class = ErrUnavailable
 	case code == "ExpiredToken", code == "TokenRefreshRequired":
 		b.tokens.discard()
 		class = ErrUnavailable

@@ -39,6 +39,8 @@ type tokenSource[T any] struct {
 	timeout time.Duration
 	// hint says how to provide credentials.
 	hint string
+	// files holds the files that fetch reads. It may be nil.
+	files *credentialFiles
 
 	mu        sync.Mutex
 	current   *token[T]
@@ -108,6 +110,19 @@ func (s *tokenSource[T]) discard() {
 	s.current = nil
 }
 
+// discardIfReplaced is called when the store has rejected a request, possibly for its credentials. If their files have
+// changed, it drops them and reports that the request is worth a retry.
+//
+// A change alone drops nothing, because a file that is half written can look valid. The first request that fails with
+// such a file's credentials causes another reload.
+func (s *tokenSource[T]) discardIfReplaced() bool {
+	if s.files == nil || !s.files.changedRecently() {
+		return false
+	}
+	s.discard()
+	return true
+}
+
 var errNoToken = errors.New("the response of the token service has no token")
 
 type tokenOutageKey struct{}
@@ -123,9 +138,12 @@ func tokenOutage(ctx context.Context) *atomic.Bool {
 
 // noteTokenResponse records the latest response of a token service, which is nil if there was none.
 func noteTokenResponse(ctx context.Context, res *http.Response) {
-	rejected := res != nil && !isHTML(res) &&
-		(res.StatusCode == http.StatusBadRequest || res.StatusCode == http.StatusUnauthorized || res.StatusCode == http.StatusForbidden)
-	tokenOutage(ctx).Store(!rejected)
+	tokenOutage(ctx).Store(res == nil || isHTML(res) || !isRejection(res.StatusCode))
+}
+
+// isRejection reports whether the services use a status to reject credentials.
+func isRejection(status int) bool {
+	return status == http.StatusBadRequest || status == http.StatusUnauthorized || status == http.StatusForbidden
 }
 
 // tokenTransport passes every response to noteTokenResponse.
