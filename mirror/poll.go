@@ -169,7 +169,7 @@ func copiersJudgeStaleness(view *fsm.View, t *fsm.Topic, theirs fsm.CompactionCo
 // isStale reports whether a record may have waited at the source for longer than limitMs. That includes a record that
 // has been copied by now, because after an outage the copier can catch up before the first poll succeeds.
 func (tr *tracker) isStale(view *fsm.View, t *fsm.Topic, nowMs, limitMs int64) bool {
-	sinceMs := max(tr.reachedMs, t.Mirror.GetCaughtUpMs())
+	sinceMs := tr.caughtUpMs(t)
 	if nowMs-sinceMs <= limitMs {
 		return false
 	}

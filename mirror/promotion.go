@@ -38,7 +38,9 @@ const (
 type attempt struct {
 	*supervisor
 	deadlineMs int64
-	members    selection
+	// timeout limits the attempt if an earlier leader has set the deadline with a clock that was ahead.
+	timeout time.Duration
+	members selection
 
 	ends                       map[source.TopicPartition]source.Offset
 	quietSince                 time.Time
@@ -68,6 +70,7 @@ func (s *supervisor) drivePromotions(ctx context.Context) {
 					continue
 				}
 				a := &attempt{supervisor: s, deadlineMs: t.Mirror.GetDeadlineMs()}
+				a.timeout = time.UnixMilli(a.deadlineMs).Sub(time.UnixMilli(t.Mirror.GetPhaseMs()))
 				if _, started := running.LoadOrStore(a.deadlineMs, true); !started {
 					wg.Go(func() {
 						defer running.Delete(a.deadlineMs)
@@ -109,7 +112,7 @@ func (a *attempt) reload() {
 
 // tryUntilDeadline returns why the attempt must be canceled, or nil if it has no topics left.
 func (a *attempt) tryUntilDeadline(ctx context.Context) error {
-	ctx, cancel := context.WithDeadline(ctx, time.UnixMilli(a.deadlineMs))
+	ctx, cancel := context.WithTimeout(ctx, min(time.Until(time.UnixMilli(a.deadlineMs)), a.timeout))
 	defer cancel()
 	defer a.setObstacle(nil)
 	var obstacle error

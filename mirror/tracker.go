@@ -6,6 +6,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
@@ -57,6 +58,8 @@ type tracker struct {
 	counted []int64 // the ends of the copy that total covers
 	total   sample
 	samples []sample // oldest first
+
+	times storedtime.Corrector[struct{}]
 }
 
 // observeSource records the result of a poll that started at startMs.
@@ -101,10 +104,17 @@ func (tr *tracker) addMark(m mark) {
 	tr.pending = slices.Delete(tr.pending, closest, closest+1)
 }
 
+// caughtUpMs returns the latest time that the copy is known to have reached. A time from a clock that was ahead would hide
+// all lag.
+func (tr *tracker) caughtUpMs(t *fsm.Topic) int64 {
+	tr.times.Sweep()
+	return max(tr.times.Correct(struct{}{}, tr.reachedMs), tr.times.Correct(struct{}{}, t.Mirror.GetCaughtUpMs()))
+}
+
 // reached returns the number of pending marks that the copy has passed, and the last time at which the source had nothing
 // that the copy lacks now.
 func (tr *tracker) reached(t *fsm.Topic, copied []int64) (marks int, timeMs int64) {
-	timeMs = max(tr.reachedMs, t.Mirror.GetCaughtUpMs())
+	timeMs = tr.caughtUpMs(t)
 	for i, m := range slices.Backward(tr.pending) {
 		if m.reachedBy(copied) {
 			return i + 1, max(timeMs, m.timeMs)

@@ -55,17 +55,18 @@ func TestBacklogAgeSurvivesLeaderChange(t *testing.T) {
 	}
 }
 
-// A record stored by a leader whose clock is ahead has age 0, not a negative age.
 func TestBacklogAgeWithClockSkew(t *testing.T) {
-	m := newTestFSM(t)
-	s := &Shard{fsm: m.fsm}
-	s.readyTerm.Store(1)
-	m.append(time.Now().Add(time.Hour).UnixMilli(), 7, batchConfig{n: 1, id: -1})
-	require.Zero(t, s.BacklogAge())
-	m = newTestFSM(t)
-	s.fsm = m.fsm
-	m.append(time.Now().Add(-time.Hour).UnixMilli(), 7, batchConfig{n: 1, id: -1})
-	require.GreaterOrEqual(t, s.BacklogAge(), time.Hour)
+	synctest.Test(t, func(t *testing.T) {
+		m := newTestFSM(t)
+		s := &Shard{fsm: m.fsm}
+		s.readyTerm.Store(1)
+		m.append(time.Now().Add(time.Hour).UnixMilli(), 7, batchConfig{n: 1, id: -1})
+		require.Zero(t, s.BacklogAge())
+		<-time.After(time.Minute)
+		require.Equal(t, time.Minute, s.BacklogAge(), "a record from a clock that was ahead must age too")
+		m.append(time.Now().Add(-time.Hour).UnixMilli(), 8, batchConfig{n: 1, id: -1})
+		require.Equal(t, time.Hour, s.BacklogAge(), "that clock must not affect later records")
+	})
 }
 
 func TestPendingSince(t *testing.T) {

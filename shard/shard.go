@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/hosted"
@@ -51,6 +52,9 @@ type Shard struct {
 	stopOnce      sync.Once
 
 	reservations moveReservations
+
+	backlogMu    sync.Mutex
+	backlogTimes storedtime.Corrector[struct{}] // guarded by backlogMu
 
 	// checkpointBytes replaces Config.CheckpointBytes; see SetLogLimits.
 	checkpointBytes atomic.Int64
@@ -145,7 +149,10 @@ func (s *Shard) BacklogAge() time.Duration {
 	if !ok {
 		return 0
 	}
-	return max(time.Since(time.UnixMilli(sinceMs)), 0)
+	s.backlogMu.Lock()
+	defer s.backlogMu.Unlock()
+	s.backlogTimes.Sweep()
+	return max(time.Since(time.UnixMilli(s.backlogTimes.Correct(struct{}{}, sinceMs))), 0)
 }
 
 // nowMs returns the timestamp for a new entry. The state machine ignores timestamps that go backwards.

@@ -158,7 +158,7 @@ func (s *state) append(batch *AppendBatch) AppendResult {
 func (s *state) assignOffsets(p *partition, b record.Batch) int64 {
 	base := p.next
 	p.next += int64(b.NumRecords())
-	p.addPending(pendingRun{base: base, end: p.next, bytes: int64(len(b)), sinceMs: s.timeMs})
+	p.addPending(pendingRun{base: base, end: p.next, bytes: int64(len(b)), sinceMs: s.entryMs})
 	s.pendingBytes += int64(len(b))
 	return base
 }

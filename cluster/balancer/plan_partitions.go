@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -49,7 +50,6 @@ func (p *planner) listPartitions() {
 		s.byTopic, s.movable = make(map[int]int), make([]candidate, 0, s.Partitions)
 		sources[s.Shard] = src
 	}
-	movedAfter := p.now.Add(-p.cooldown).UnixMilli()
 	for t := range p.view.Topics() {
 		topic := len(p.topics)
 		p.topics = append(p.topics, topicModel{t.Name, t.NumPartitions()})
@@ -65,7 +65,8 @@ func (p *planner) listPartitions() {
 			if !reported {
 				traffic = s.estimate
 			}
-			if traffic.Total() > 0 && !partition.Pinned && partition.MovedMs <= movedAfter {
+			rested := p.now.Sub(time.UnixMilli(partition.MovedMs)).Abs() >= p.cooldown // The clock may have been ahead.
+			if traffic.Total() > 0 && !partition.Pinned && rested {
 				s.movable = append(s.movable, candidate{id, topic, partition.Number, traffic, !reported})
 			}
 		}

@@ -244,6 +244,13 @@ func TestMovedPartitionsStayForSixIntervals(t *testing.T) {
 	assert.NotEmpty(t, m.run(requiredChecks))
 }
 
+func TestMoveInTheFutureDoesNotPinPartitions(t *testing.T) {
+	m := newModel(t, 3)
+	ids := m.place(1, times(12, 1)...)
+	m.finishMove(m.startMove(0, ids...), m.now.AddDate(1, 0, 0))
+	assert.NotEmpty(t, m.run(5))
+}
+
 func TestAvoidsFullDisks(t *testing.T) {
 	for name, edit := range map[string]func(*nodeReport){
 		"little free space": func(r *nodeReport) { r.diskFreeBytes = 1 << 30 },

@@ -3,12 +3,14 @@ package controller
 import (
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 )
 
 const (
@@ -40,6 +42,8 @@ type janitor struct {
 	lastRoundAt          time.Time // when the last round ended
 	footers              footerCache
 	deletes, orphanReads attempts
+	// markTimes and writeTimes correct the times of markers and of orphans, by the names of their objects.
+	markTimes, writeTimes storedtime.Corrector[string]
 	// oldestDueMs is when the oldest object that the last round left undeleted became due, or 0 if there is none.
 	oldestDueMs atomic.Int64
 }
@@ -60,6 +64,7 @@ func newJanitor(cfg *Config, m *metrics) *janitor {
 
 // round runs each step once. A failed step is logged and retried in the next round.
 func (j *janitor) round(ctx context.Context) {
+	j.markTimes.Sweep()
 	defer j.noteOverdue(time.Now())
 	if time.Since(j.lastRoundAt) > janitorInterval(j.cfg.ObjectGrace)*3/2 {
 		j.lastListedAt = time.Time{} // Another node has led in the meantime, and a listing shows what it has deleted.
@@ -110,6 +115,17 @@ func (j *janitor) dropUnused(ctx context.Context) error {
 	return j.drop(ctx, slices.Collect(j.cfg.Metadata.View().UnusedObjects()))
 }
 
+// marked returns the objects that are marked for deletion, with corrected times.
+func (j *janitor) marked(view *fsm.View) iter.Seq[fsm.DroppedObject] {
+	return func(yield func(fsm.DroppedObject) bool) {
+		for d := range view.DroppedObjects() {
+			if d.DroppedMs = j.markTimes.Correct(d.Name, d.DroppedMs); !yield(d) {
+				return
+			}
+		}
+	}
+}
+
 // deleteDropped deletes the objects that were marked more than a grace period ago. No other code deletes segment
 // objects. The most recently marked go first, because a new leader that cannot list the bucket repeats the others.
 //
@@ -122,7 +138,7 @@ func (j *janitor) deleteDropped(ctx context.Context) error {
 	}
 	cutoff := time.Now().Add(-j.cfg.ObjectGrace).UnixMilli()
 	var due []fsm.DroppedObject
-	for d := range view.DroppedObjects() {
+	for d := range j.marked(view) {
 		if d.DroppedMs > cutoff || j.deleted[d.Name] || !backup.ObjectDropped(d.Name) {
 			continue
 		}
@@ -144,7 +160,7 @@ func (j *janitor) deleteDropped(ctx context.Context) error {
 // noteOverdue records the oldest object that was due at the start of a round and is still not deleted.
 func (j *janitor) noteOverdue(roundStart time.Time) {
 	var oldestMs int64
-	for d := range j.cfg.Metadata.View().DroppedObjects() {
+	for d := range j.marked(j.cfg.Metadata.View()) {
 		dueMs := d.DroppedMs + j.cfg.ObjectGrace.Milliseconds()
 		if !j.deleted[d.Name] && dueMs <= roundStart.UnixMilli() && (oldestMs == 0 || dueMs < oldestMs) {
 			oldestMs = dueMs
@@ -171,7 +187,7 @@ func (j *janitor) forget(ctx context.Context) error {
 	cutoff := time.Now().Add(-keep).UnixMilli()
 	var names []string
 	deleted := make(map[string]bool)
-	for d := range j.cfg.Metadata.View().DroppedObjects() {
+	for d := range j.marked(j.cfg.Metadata.View()) {
 		if !j.deleted[d.Name] {
 			continue
 		}

@@ -26,8 +26,8 @@ func (j *janitor) dropOrphans(ctx context.Context) error {
 	orphans, present := make(map[string]object.Attributes), make(map[string]bool)
 	err := object.Walk(ctx, j.cfg.Bucket, before.ClusterID()+"/", func(a object.Attributes) error {
 		present[a.Name] = true
-		if strings.HasSuffix(a.Name, segment.NameSuffix) && now.Sub(a.ModTime) > j.cfg.ObjectGrace &&
-			!j.cfg.Metadata.View().ObjectKnown(a.Name) {
+		if strings.HasSuffix(a.Name, segment.NameSuffix) && !j.cfg.Metadata.View().ObjectKnown(a.Name) &&
+			now.Sub(time.UnixMilli(j.writeTimes.Correct(a.Name, a.ModTime.UnixMilli()))) > j.cfg.ObjectGrace {
 			orphans[a.Name] = a
 		}
 		return nil
@@ -35,6 +35,7 @@ func (j *janitor) dropOrphans(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	j.writeTimes.Sweep()
 	// An earlier leader may have deleted a marked object. A PUT that had timed out can also recreate one after its
 	// deletion, and it must then be deleted again.
 	for d := range before.DroppedObjects() {

@@ -11,7 +11,11 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 )
+
+// partitionTimes corrects times that belong to partitions, by their ids.
+type partitionTimes = storedtime.Corrector[uint64]
 
 // retentionInterval returns the time between two rounds of retention.
 func retentionInterval(objectGrace time.Duration) time.Duration {
@@ -21,7 +25,7 @@ func retentionInterval(objectGrace time.Duration) time.Duration {
 // planRetention returns up to limit trims that enforce retention.ms and retention.bytes. It trims only whole segments.
 // It starts with the first partition id above lastID and wraps around, so that no partition starves when more trims are
 // due than fit in one round.
-func planRetention(view *fsm.View, nowMs int64, lastID uint64, limit int) []*metav1.TrimPartition {
+func planRetention(view *fsm.View, uploads *partitionTimes, nowMs int64, lastID uint64, limit int) []*metav1.TrimPartition {
 	var trims []*metav1.TrimPartition
 	waiting := firstWaitingOffsets(view)
 	for t := range view.Topics() {
@@ -34,11 +38,11 @@ func planRetention(view *fsm.View, nowMs int64, lastID uint64, limit int) []*met
 			if !ok {
 				continue
 			}
-			start := firstRetainedOffset(p, c, nowMs)
+			start := firstRetainedOffset(p, c, uploads, nowMs)
 			if first, ok := waiting[id]; ok && first < start {
 				longer := c
 				longer.RetentionMs = c.WaitingRetentionMs()
-				start = max(segmentStart(p, first), firstRetainedOffset(p, longer, nowMs))
+				start = max(segmentStart(p, first), firstRetainedOffset(p, longer, uploads, nowMs))
 			}
 			if start > p.LogStart {
 				trims = append(trims, &metav1.TrimPartition{PartitionId: id, LogStartOffset: start, TimeMs: nowMs})
@@ -84,7 +88,7 @@ func segmentStart(p *fsm.Partition, offset int64) int64 {
 }
 
 // firstRetainedOffset returns the first offset of a partition that retention keeps.
-func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, nowMs int64) int64 {
+func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *partitionTimes, nowMs int64) int64 {
 	cutoffMs := int64(math.MinInt64)
 	if c.RetentionMs != fsm.Unlimited && nowMs > math.MinInt64+c.RetentionMs {
 		cutoffMs = nowMs - c.RetentionMs
@@ -95,14 +99,23 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, nowMs int64) i
 		if fsm.IsLost(s.Object) {
 			continue // Lost records have no age, so they are deleted together with the segment that follows them.
 		}
-		_, uploadedMs := s.UploadTimes()
+		_, storedMs := s.UploadTimes()
+		uploadedMs := storedMs
+		if storedMs < math.MaxInt64 {
+			uploadedMs = uploads.Correct(p.ID, storedMs)
+		}
 		tooOld := uploadedMs < cutoffMs
 		overSizeLimit := c.RetentionBytes != fsm.Unlimited && bytes-int64(s.SizeBytes) >= c.RetentionBytes
-		if !tooOld && !overSizeLimit {
-			break
-		}
-		start = s.EndOffset
 		bytes -= int64(s.SizeBytes)
+		switch {
+		case tooOld || overSizeLimit:
+			start = s.EndOffset
+		case storedMs-uploadedMs > maxClockDrift.Milliseconds():
+			// The uploader's clock was ahead. Every new leader starts the segment's age at 0 again, so the segment is also
+			// deleted together with a later one that is too old.
+		default:
+			return start
+		}
 	}
 	return start
 }
@@ -115,8 +128,10 @@ func (c *Controller) applyRetention(ctx context.Context) {
 		return
 	}
 	view := c.cfg.Metadata.View()
-	trims := planRetention(view, now.UnixMilli(), c.lastTrimmedID, trimsPerRound)
-	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), now.UnixMilli(), c.cfg.ObjectGrace)
+	c.uploadTimes.Sweep()
+	c.tombstoneTimes.Sweep()
+	trims := planRetention(view, &c.uploadTimes, now.UnixMilli(), c.lastTrimmedID, trimsPerRound)
+	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), &c.tombstoneTimes, now.UnixMilli(), c.cfg.ObjectGrace)
 	if len(trims)+len(expiries) > 0 && c.clockDiffersFromMajority(ctx) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock differs from the clocks of most other nodes", "time", now.String())
 		return

@@ -14,7 +14,7 @@ import (
 // Besides delete.retention.ms, a tombstone must outlast every way to read an older value of its key. Readers may use
 // replaced objects during the grace period, and a recovery restores the manifest of the last backup. The tombstones
 // therefore stay for two grace periods, and until a backup includes the pass that removed the older values.
-func planTombstoneExpiry(view, backup *fsm.View, nowMs int64, objectGrace time.Duration) []*metav1.Command {
+func planTombstoneExpiry(view, backup *fsm.View, since *partitionTimes, nowMs int64, objectGrace time.Duration) []*metav1.Command {
 	if backup == nil {
 		return nil
 	}
@@ -27,7 +27,7 @@ func planTombstoneExpiry(view, backup *fsm.View, nowMs int64, objectGrace time.D
 		keepMs := max(config.DeleteRetentionMs, 2*objectGrace.Milliseconds())
 		for _, id := range t.PartitionIDs {
 			p, ok := view.Partition(id)
-			if !ok || p.Tombstones.End == 0 || p.Tombstones.Expired || nowMs-p.Tombstones.SinceMs < keepMs {
+			if !ok || p.Tombstones.End == 0 || p.Tombstones.Expired || nowMs-since.Correct(id, p.Tombstones.SinceMs) < keepMs {
 				continue
 			}
 			if saved, ok := backup.Partition(id); ok && saved.Tombstones == p.Tombstones {

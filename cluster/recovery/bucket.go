@@ -112,11 +112,16 @@ func isUnusable(err error) bool {
 // minBackups is the minimum number of backups that are kept.
 const minBackups = 3
 
-// oldBackups returns the backups that are older than the grace period, except for the newest minBackups.
+// oldBackups returns the backups that are older than the grace period, except for the newest minBackups. A backup with a
+// time in the future is old if a later one is.
 func oldBackups(all []backup, grace time.Duration, now time.Time) []backup {
 	n := 0
-	for n+minBackups < len(all) && now.Sub(all[n].ModTime) > grace {
-		n++
+	for i, b := range all[:max(len(all)-minBackups, 0)] {
+		if age := now.Sub(b.ModTime); age > grace {
+			n = i + 1
+		} else if age >= 0 {
+			break
+		}
 	}
 	return all[:n]
 }

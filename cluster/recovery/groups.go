@@ -82,7 +82,8 @@ func (g *GroupBackups) pruneRetired(ctx context.Context, view *fsm.View) error {
 	if len(left) == 0 {
 		g.prunedShards.Store(int64(len(retired)))
 	}
-	return removeBackups(ctx, g.Bucket, slices.DeleteFunc(left, func(b backup) bool { return time.Since(b.ModTime) <= g.Grace }))
+	// A time in the future also counts as old, because no later backup of a retired shard will show its age.
+	return removeBackups(ctx, g.Bucket, slices.DeleteFunc(left, func(b backup) bool { return time.Since(b.ModTime).Abs() <= g.Grace }))
 }
 
 // allRestored reports whether every shard with slots has a backup in the current recovery epoch. A shard that has given

@@ -194,7 +194,7 @@ func (s *SchemaSaver) saveFull(ctx context.Context) error {
 func fullBackupsDue(state *schemas.State, now time.Time) int {
 	since := state.PurgePendingSinceMs()
 	switch due := state.Revision()-state.FullRevision() >= uint64(max(minChangesPerFullBackup, state.NumVersions()/10)); {
-	case since != 0 && (due || now.Sub(time.UnixMilli(since)) >= purgeDelay):
+	case since != 0 && (due || now.Sub(time.UnixMilli(since)).Abs() >= purgeDelay): // The clock may have been ahead.
 		return keptFullBackups
 	case due:
 		return 1

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/internal/disk"
@@ -28,6 +29,8 @@ func recordStart(path string) ([]time.Time, error) {
 		if json.Unmarshal(data, &run) != nil {
 			run = runFile{} // The existence of the file still proves the last crash.
 		}
+		// A crash from a clock that was ahead would keep the node from leading until the real time has caught up.
+		run.Crashes = slices.DeleteFunc(run.Crashes, time.Now().Before)
 		run.Crashes = append(run.Crashes[max(len(run.Crashes)+1-maxCrashes, 0):], time.Now())
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

@@ -27,6 +27,9 @@ func TestCrashesCountUntilGracefulShutdown(t *testing.T) {
 
 	require.NoError(t, os.WriteFile(path, []byte(`{"crashes":["2`), 0o600))
 	require.Len(t, start(), 1, "a corrupt file loses only the earlier crashes")
+
+	require.NoError(t, os.WriteFile(path, []byte(`{"crashes":["2001-01-01T00:00:00Z","2999-01-01T00:00:00Z"]}`), 0o600))
+	require.Len(t, start(), 2, "a crash in the future does not count")
 }
 
 func TestCrashCountsOnFullDisk(t *testing.T) {

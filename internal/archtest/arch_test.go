@@ -40,6 +40,7 @@ var areas = []area{
 	{"internal/offsetset", 0},
 	{"internal/duetime", 0},
 	{"internal/pattern", 0},
+	{"internal/storedtime", 0},
 	{"internal/deadletter", 1},
 	{"internal/sampling", 0},
 	{"internal/topiclabel", 0},

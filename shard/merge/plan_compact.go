@@ -87,8 +87,9 @@ func (p Policy) compactionOf(part partition, nowMs int64) Compaction {
 			dueMs = max(dueMs, after(d.oldestMs, min(config.SegmentMs, config.MaxLagMs, p.settleMs())))
 		}
 	}
-	// The controller has checked the age already, but delete.retention.ms may have been raised since.
-	if t := part.Tombstones; t.Expired && after(t.SinceMs, config.DeleteRetentionMs) <= nowMs {
+	// The controller has checked the age already, but delete.retention.ms may have been raised since. If the time is in
+	// the future, only the controller knows the age.
+	if t := part.Tombstones; t.Expired && (after(t.SinceMs, config.DeleteRetentionMs) <= nowMs || t.SinceMs > nowMs) {
 		c.tombstonesEnd = t.End
 		dueMs = min(dueMs, nowMs, p.TombstonesUntilMs(t, config))
 	}

@@ -239,6 +239,23 @@ func TestIdleIDsExpire(t *testing.T) {
 	})
 }
 
+func TestIDUsedInTheFutureExpires(t *testing.T) {
+	withLeader(t, func(l *testLeader) {
+		generated := command(OpInit, NoProducer)
+		generated.ID, generated.NewProducerID = GenerateID("g"), 101
+		l.memoryLog.Read(func(r *Registry) { r.Apply(time.Now().AddDate(1, 0, 0).UnixMilli(), &generated, nil) })
+		for _, step := range []struct {
+			idle time.Duration
+			left int
+		}{{generatedIDRetention, 2}, {3 * expiryInterval, 1}} {
+			l.advance(step.idle)
+			states, err := l.List(false)
+			require.NoError(l.t, err)
+			require.Len(l.t, states, step.left)
+		}
+	})
+}
+
 // A delayed EndTxn would commit the transaction that the client is about to abort (KAFKA-17754).
 func TestConnectionRuleRejectsDelayedRequests(t *testing.T) {
 	for name, between := range map[string]func(*testLeader){

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -45,6 +46,8 @@ type term struct {
 
 	// deadlines holds the time at which each open transaction times out. Only the goroutine of run uses it.
 	deadlines map[Ref]time.Time
+	// useTimes corrects the times at which the idle ids were last used. Only the goroutine of run uses it.
+	useTimes storedtime.Corrector[string]
 }
 
 // Lead implements hosted.Leader.
@@ -117,7 +120,7 @@ func (c *Coordinator) run(ctx context.Context, t *term) {
 		now := time.Now()
 		commands := c.dueCommands(t, now)
 		if now.Sub(lastExpiry) >= min(expiryInterval, c.cfg.IDRetention) {
-			commands, lastExpiry = append(commands, c.expiryCommands(now)...), now
+			commands, lastExpiry = append(commands, c.expiryCommands(t, now)...), now
 		}
 		c.proposeAll(ctx, t, commands)
 		c.evictIdle(ctx, t)
@@ -165,7 +168,8 @@ func (c *Coordinator) dueCommands(t *term, now time.Time) (commands []Command) {
 	return commands
 }
 
-func (c *Coordinator) expiryCommands(now time.Time) (commands []Command) {
+func (c *Coordinator) expiryCommands(t *term, now time.Time) (commands []Command) {
+	t.useTimes.Sweep()
 	var idle []State
 	c.log.Read(func(r *Registry) {
 		idle = r.Select(func(s *State) bool {
@@ -173,7 +177,7 @@ func (c *Coordinator) expiryCommands(now time.Time) (commands []Command) {
 			if _, generated := GroupOf(s.ID); generated {
 				retention = generatedIDRetention
 			}
-			return !s.active() && r.holds(s.ID) && now.Sub(time.UnixMilli(s.UsedMs)) > retention
+			return !s.active() && r.holds(s.ID) && now.Sub(time.UnixMilli(t.useTimes.Correct(s.ID, s.UsedMs))) > retention
 		})
 	})
 	for i := range idle {

@@ -110,7 +110,7 @@ func (d *directory) removeAbandoned(now time.Time) {
 	files, _ := os.ReadDir(d.root) // Put reports an unreadable directory
 	for _, f := range files {
 		st, err := f.Info()
-		if err == nil && strings.HasPrefix(f.Name(), temporaryPrefix) && now.Sub(st.ModTime()) >= abandonedAfter {
+		if err == nil && strings.HasPrefix(f.Name(), temporaryPrefix) && now.Sub(st.ModTime()).Abs() >= abandonedAfter {
 			_ = os.Remove(filepath.Join(d.root, f.Name()))
 		}
 	}

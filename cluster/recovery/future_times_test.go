@@ -1,0 +1,33 @@
+package recovery
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+func TestBackupFromTheFutureIsDeletedWithALaterOne(t *testing.T) {
+	now := time.Now()
+	all := make([]backup, 4+minBackups)
+	for i, age := range []time.Duration{-720 * time.Hour, 2 * time.Hour, -720 * time.Hour, time.Minute} {
+		all[i].ModTime = now.Add(-age)
+	}
+	require.Equal(t, all[:2], oldBackups(all, time.Hour, now))
+	require.Empty(t, oldBackups(all, 3*time.Hour, now))
+}
+
+func TestSchemaDeletedInTheFutureIsPurged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSchemaCluster(t)
+		c.register("secret")
+		c.change("secret", &metav1.ChangeSchemas{
+			Change: &metav1.ChangeSchemas_Delete{Delete: &metav1.DeleteSchemaVersions{Versions: []int32{1}, Permanent: true}},
+		})
+		require.Zero(t, fullBackupsDue(c.View().Schemas(), time.Now()))
+		require.Equal(t, keptFullBackups, fullBackupsDue(c.View().Schemas(), time.Now().Add(-720*time.Hour)))
+	})
+}
