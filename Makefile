@@ -70,7 +70,7 @@ export PATH := $(BIN):$(PATH)
 # By default, the race detector delays the exit of every process by a second, and the tests run hundreds of CLI commands.
 export GORACE ?= atexit_sleep_ms=0
 
-.PHONY: help build dev observe simulate test servers-timed test-unit-timed test-unit main-job test-race lint lint-lines lint-go lint-others vulncheck generate verify fuzz bench bench-smoke bench-compare bench-merge bench-mirror bench-queue bench-release bench-scaling bench-sick-node integration kafka combined sick-node openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
+.PHONY: help build dev observe simulate test servers-timed test-unit-timed test-unit main-job test-race lint lint-lines lint-go lint-others vulncheck generate verify fuzz bench bench-smoke bench-catch-up bench-compare bench-merge bench-mirror bench-queue bench-release bench-scaling bench-sick-node integration kafka combined sick-node openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -206,10 +206,16 @@ bench-sick-node: $(SERVERS) $(BIN)/released/cf2cc1a4/streamhouse ## Measure reco
 	cd integration && tag=$$(../tools/faults.sh) && $(GO) test -vet=off -tags "$(BUILD_TAG) $$tag" -run '^$$' \
 	-bench '^BenchmarkSickNode$$/($(value PART))' -benchtime 1x -timeout 90m -v ./sicknode $(SICK_ARGS) $${tag:+'-rows=$(value ROWS)'}
 
+CATCH_UP = cd integration && tag=$$(../tools/faults.sh) && $(GO) test -vet=off -tags "$(BUILD_TAG) $$tag" -run '^$$' \
+	-bench '^BenchmarkCatchUp$$' -benchtime 1x -timeout 30m -v ./sicknode
+bench-catch-up: $(SERVERS) $(BIN)/released/cf2cc1a4/streamhouse ## Measure what uploads cost the writes after an outage of the object store
+	$(CATCH_UP) $(SICK_ARGS)
+
 bench-smoke: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Run each benchmark briefly to check that it still works
 	@dirs=$$(grep -rl --include='*_test.go' --exclude-dir=integration '^func Benchmark' . | xargs -r -n1 dirname | sort -u); \
 	if [ -n "$$dirs" ]; then set -x; $(TEST) -run '^$$' -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) $$dirs; fi
 	cd integration && $(SERVER_TEST) -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) ./benchmarks
+	$(CATCH_UP) -short
 
 # These slow tests run only in make nightly. CI still checks every alert with promtool, upgrades from the oldest and the
 # newest release, rotates certificates, and covers kills, corruption and moves in TestFaults, shorter tests and the simulation.

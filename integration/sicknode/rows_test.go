@@ -146,7 +146,7 @@ var rows = []row{
 		},
 		alerts: []alert{{name: "S3UploadFailed"}, {name: "S3ErrorRatioHigh"}}, tolerated: storeAlerts,
 	},
-	readersFillLinkRow, readersExhaustCPURow,
+	readersFillLinkRow, readersExhaustCPURow, uploadCatchUpRow,
 	{name: "healthy", situation: "All nodes are healthy.", inject: func(*cluster) {}, keepsLeaders: true},
 	{name: "rolling-restart", situation: "The nodes have restarted one at a time.", inject: restartAll, tolerated: restartAlerts},
 	{name: "denied-client", situation: "A client writes without a permission.", inject: denyClient, tls: true, keepsLeaders: true},
