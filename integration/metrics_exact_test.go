@@ -138,6 +138,13 @@ func (w *workload) expectations() []expectation {
 		expectSums("streamhouse_upload_parallel_objects_total", map[string]float64{"": 0}),
 		expectSums("streamhouse_upload_memory_bytes", map[string]float64{"": 0}),
 		[]expectation{onAllNodes("streamhouse_upload_connections_limit", ">= 1 <= 8")},
+		expectSums("streamhouse_upload_limit_bytes_per_second", map[string]float64{"": 0}),
+		// The exact values depend on how busy the machine is. The tests of shard/upload check them.
+		[]expectation{
+			{"streamhouse_upload_bytes_total", "sum(streamhouse_upload_bytes_total) > bool 0", 1},
+			{"streamhouse_upload_wait_seconds_total", `sum(streamhouse_upload_wait_seconds_total{reason="rate_limit"})`, 0},
+			onAllNodes("streamhouse_background_yielding", ">= 0 <= 1"),
+		},
 		expectSums("streamhouse_s3_errors_total", map[string]float64{
 			`operation="PUT",error_type="retry"`: w.retries, `operation="PUT",error_type="failed"`: w.failures,
 		}),

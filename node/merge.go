@@ -21,6 +21,7 @@ func (n *Node) mergePolicy() merge.Policy {
 
 // newMerger creates the merger without starting it, so that the node's report can refer to it.
 func (n *Node) newMerger() {
+	cpus := &contention{sample: n.sampleWorkload}
 	n.merger = merge.New(merge.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Policy: n.mergePolicy(), BytesPerSecond: n.cfg.MergeBytesPerSecond,
 		LedShards: n.ledShards, MustYield: n.uploadsNeedStore, OnCorrupt: func(name string) { n.scrubber.ReportCorrupt(name) },
@@ -28,9 +29,10 @@ func (n *Node) newMerger() {
 			_, err := object.RangeReader{Getter: n.bucketNoRetry}.ReadRange(ctx, object.ClusterFileName, 0, 1)
 			return err
 		},
-		MustSlowDown:  (&contention{sample: n.sampleWorkload}).delaysWrites,
+		MustSlowDown:  func() bool { return cpus.delaysWrites() || n.uploads.Yielding() },
 		CheckClock:    func(ctx context.Context) error { return n.controller.CheckClock(ctx) },
 		Connections:   n.uploadConnections(),
+		Scheduler:     n.uploads,
 		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,
 	})
 }

@@ -42,6 +42,7 @@ import (
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/merge"
+	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
@@ -97,6 +98,7 @@ type Node struct {
 	filesSetAside  bool
 	bucket         object.Bucket
 	store          *object.Monitor
+	uploads        *upload.Scheduler
 	bucketNoRetry  object.Bucket // the object store without retries
 	reporter       *host.Reporter
 	meter          balancer.Meter

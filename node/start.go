@@ -24,6 +24,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
@@ -184,6 +185,7 @@ func (n *Node) startStore(ctx context.Context, st *stack) error {
 		return fmt.Errorf("--object-store %s: %w", object.Redact(n.cfg.ObjectStore), err)
 	}
 	n.store = object.NewMonitor(n.log, &n.events)
+	n.uploads = upload.NewScheduler(n.cfg.UploadBytesPerSecond, n.reg)
 	instrumented := object.WithMonitor(object.WithMetrics(object.WithTracing(b, n.tracing.Provider()), n.objectMetrics), n.store)
 	n.bucketNoRetry = instrumented
 	n.bucket = object.WithRetry(instrumented, object.RetryConfig{Metrics: n.objectMetrics})

@@ -43,7 +43,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 	n.shards = host.New(host.Config{
 		NodeID: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, "shards"), RaftAddr: n.gossip.Self().RaftAddr,
 		Metadata: n.group, Peers: n.peers, Transport: n.transport, Uploads: n.bucket, Timeouts: n.timeouts(shardCommitTimeout),
-		Settings: n.cfg.Settings, UploadConnections: n.uploadConnections(), CommitDelay: n.commitDelay,
+		Settings: n.cfg.Settings, UploadConnections: n.uploadConnections(), Scheduler: n.uploads, CommitDelay: n.commitDelay,
 		Groups:    &recovery.GroupBackups{Bucket: n.bucket, Grace: n.cfg.ObjectGrace, Logger: n.log},
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics, MetricsLagSeries: n.cfg.MetricsLagSeries,

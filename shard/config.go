@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/share"
+	"github.com/streamhouse/streamhouse/shard/upload"
 )
 
 // Settings are the node settings that apply to shards. A new setting needs a field here and a row in the table in
@@ -63,6 +64,8 @@ type Config struct {
 	UploadConnections func() int
 	// UploadMemory is shared by the shards of the node. With the zero value, an upload waits for the previous one.
 	UploadMemory UploadMemory
+	// Scheduler is shared by all writers of the node, and learns how long the shard's commits take. It may be nil.
+	Scheduler *upload.Scheduler
 	// CommitDelay is shared by the shards of the node. It may be nil.
 	CommitDelay *CommitDelay
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.

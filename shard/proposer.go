@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/shard/upload"
 )
 
 const (
@@ -83,6 +84,8 @@ type proposer struct {
 	metrics *Metrics
 	tracer  tracing.Tracer
 	delay   *CommitDelay // may be nil
+	// scheduler learns how long the commits take. It may be nil.
+	scheduler *upload.Scheduler
 	// weight is the average weight of the recent entries, and entriesLeft counts down from maxUnsharedEntries. Only run
 	// uses them.
 	weight      float64
@@ -237,8 +240,10 @@ func (p *proposer) take() (data []byte, reqs []*request, err error) {
 
 // inflightEntry is an entry that was passed to Raft and is waiting to commit.
 type inflightEntry struct {
-	future raft.ApplyFuture
-	reqs   []*request
+	future     raft.ApplyFuture
+	reqs       []*request
+	bytes      int
+	proposedAt time.Time
 }
 
 // run proposes entries until ctx is done. It then fails the queued requests with ErrClosed, and returns when all
@@ -250,6 +255,9 @@ func (p *proposer) run(ctx context.Context) {
 		for e := range inflight {
 			p.traceCommit(e)
 			e.complete()
+			if e.future.Error() == nil {
+				p.scheduler.ObserveCommit(e.bytes, time.Since(e.proposedAt))
+			}
 		}
 	})
 	defer wg.Wait()
@@ -274,7 +282,8 @@ func (p *proposer) run(ctx context.Context) {
 				continue
 			}
 			p.markProposed(reqs)
-			inflight <- inflightEntry{p.apply(data, enqueueTimeout), reqs}
+			now := time.Now()
+			inflight <- inflightEntry{p.apply(data, enqueueTimeout), reqs, len(data), now}
 		}
 	}
 }

@@ -104,6 +104,7 @@ func Open(cfg Config) (*Shard, error) {
 	s.checkpointBytes.Store(cfg.CheckpointBytes)
 	s.proposer = newProposer(rep.Raft().Apply, s.nowMs, cfg.Metrics, s.tracer)
 	s.proposer.delay = cfg.CommitDelay
+	s.proposer.scheduler = cfg.Scheduler
 	cfg.Budget.register(cfg.Shard, rep.LogBytes)
 	return s, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
@@ -209,7 +210,7 @@ func (s *Shard) uploadObject(ctx context.Context, o, previous *queuedObject) (ac
 		for _, e := range obj.Segments {
 			s.cfg.Metrics.countSegments(s.cfg.Metadata.View(), e.GetPartitionId(), 1, 0)
 		}
-		if err := s.cfg.Uploads.Put(ctx, name, obj.Body(), obj.SizeBytes); err != nil {
+		if err := s.putObject(ctx, name, obj, previous); err != nil {
 			return false, fmt.Errorf("put object %s: %w", name, err)
 		}
 	}
@@ -226,4 +227,13 @@ func (s *Shard) uploadObject(ctx context.Context, o, previous *queuedObject) (ac
 		return false, err
 	}
 	return accepted, s.logUploaded(ctx, ends)
+}
+
+// putObject writes an object to the bucket when the node's scheduler allows it. previous may be nil.
+func (s *Shard) putObject(ctx context.Context, name string, obj *segment.Object, previous *queuedObject) error {
+	r := upload.Request{Bytes: obj.SizeBytes, Backlog: true, Awaited: func() bool { return s.durableWaiters.Load() > 0 }}
+	if previous != nil {
+		r.After = previous.done
+	}
+	return s.cfg.Scheduler.Put(ctx, r, func(ctx context.Context) error { return s.cfg.Uploads.Put(ctx, name, obj.Body(), obj.SizeBytes) })
 }

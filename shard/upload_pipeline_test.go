@@ -18,6 +18,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -105,6 +106,35 @@ func (g *gatedNode) finish() {
 	close(g.opened)
 	g.waitUploaded()
 	g.requireUploaded(1, g.written)
+}
+
+// The shard tells the scheduler about its commits, waits for it, and lets it know when a client waits for an upload.
+func TestUploadsYieldToSlowCommits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := upload.NewScheduler(0, nil)
+		n := newNode(t, 2, func(c *Config) { c.Scheduler, c.UploadBytes = s, fullUploadBytes })
+		wait := func() { require.NoError(t, pause.For(t.Context(), time.Second)) }
+		for range 2 { // Without these commits, the scheduler would take the slow ones for usual.
+			wait()
+			n.write(1, 1, "a", false)
+		}
+		for range 2 {
+			go func() {
+				_ = s.Put(t.Context(), upload.Request{}, func(ctx context.Context) error { return pause.For(ctx, time.Hour) })
+			}()
+			wait()
+			s.ObserveCommit(0, time.Second)
+		}
+		require.True(t, s.Yielding())
+		before := n.objects()
+		n.write(1, 1, strings.Repeat("x", fullUploadBytes), false)
+		wait()
+		require.Equal(t, before, n.objects())
+		start := time.Now()
+		n.write(1, 1, "b", true)
+		require.Less(t, time.Since(start), time.Second)
+	})
 }
 
 func TestParallelUploadsAreCommittedInOrder(t *testing.T) {

@@ -32,6 +32,7 @@ import (
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/share"
+	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -63,8 +64,9 @@ type Config struct {
 	// Transport carries the Raft groups of this node.
 	Transport *transport.Transport
 	Uploads   shard.Uploader
-	// UploadConnections and CommitDelay are passed to each shard; see shard.Config. They may be nil.
+	// UploadConnections, Scheduler and CommitDelay are passed to each shard; see shard.Config. They may be nil.
 	UploadConnections func() int
+	Scheduler         *upload.Scheduler
 	CommitDelay       *shard.CommitDelay
 	// Timeouts are the Raft timeouts of the shards.
 	Timeouts replica.Timeouts
@@ -296,7 +298,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events, SuccessorRank: h.successorRank, Fitness: h.cfg.Fitness,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
-		UploadConnections: h.cfg.UploadConnections, UploadMemory: h.uploads, CommitDelay: h.cfg.CommitDelay,
+		UploadConnections: h.cfg.UploadConnections, UploadMemory: h.uploads, Scheduler: h.cfg.Scheduler, CommitDelay: h.cfg.CommitDelay,
 		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,
 	}
 }

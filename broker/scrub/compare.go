@@ -177,7 +177,7 @@ func (c *comparison) requestDigests(ctx context.Context, own replica.Digest) map
 // requestDigest requests one replica's digest of the range in own. For an empty range, the response has only the
 // replica's first and applied indexes. The timeout grows with the size of the range.
 func (c *comparison) requestDigest(ctx context.Context, id string, own replica.Digest) (*nodev1.DigestLogResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, digestTimeout+4*c.s.readTime(own.Bytes))
+	ctx, cancel := context.WithTimeout(ctx, digestTimeout+4*slowdownFactor*c.s.readTime(own.Bytes))
 	defer cancel()
 	client, err := c.s.cfg.Peers.Client(fsm.NodeOf(id))
 	if err != nil {

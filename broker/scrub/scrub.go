@@ -23,6 +23,9 @@ import (
 // shorter.
 const recheckInterval = time.Minute
 
+// slowdownFactor divides the rate while writes are delayed.
+const slowdownFactor = 4
+
 // Metadata provides the manifest. It is implemented by *metadata.Group. Implementations must be safe for concurrent
 // use.
 type Metadata interface {
@@ -70,6 +73,8 @@ type Config struct {
 	// BytesPerSecond limits the scrubber's own reads and, separately, its reads on behalf of other nodes. Zero disables
 	// the scrubber.
 	BytesPerSecond int64
+	// MustSlowDown reports whether writes are delayed. It must be safe for concurrent use, and may be nil.
+	MustSlowDown func() bool
 	// Interval is the time between the starts of two rounds.
 	Interval time.Duration
 	// Events receives the corruption that the scrubber finds and repairs. It may be nil.
@@ -191,6 +196,9 @@ func (s *Scrubber) pace(kind string) func(context.Context, int64) error {
 	counter := s.metrics.bytes.WithLabelValues(kind)
 	return func(ctx context.Context, bytes int64) error {
 		counter.Add(float64(bytes))
+		if s.cfg.MustSlowDown != nil && s.cfg.MustSlowDown() {
+			bytes *= slowdownFactor
+		}
 		return pause.For(ctx, s.readTime(bytes))
 	}
 }

@@ -324,6 +324,17 @@ func TestRateLimit(t *testing.T) {
 	})
 }
 
+func TestScrubberSlowsDownForWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, b, _ := storedTopic(t)
+		s := newScrubber(t, m, b, LocalReplica{Replica: &fakeReplica{bytes: 10 << 20}})
+		s.cfg.MustSlowDown = func() bool { return true }
+		start := time.Now()
+		s.round(t.Context())
+		require.InDelta(t, 40, time.Since(start).Seconds(), 1)
+	})
+}
+
 func TestConfigIsChecked(t *testing.T) {
 	_, err := New(Config{})
 	require.Error(t, err)

@@ -56,6 +56,8 @@ type Config struct {
 	// Connections returns how many uploads the object store currently allows a stream, which is at least 1. It must be
 	// safe for concurrent use, and may be nil.
 	Connections func() int
+	// Scheduler decides when an upload starts. It may be nil.
+	Scheduler *upload.Scheduler
 	// MemoryBytes limits the batches that are being fetched or uploaded.
 	MemoryBytes int64
 	// MaxBatchBytes limits the size of a batch, both compressed and decompressed. A larger one stops its topic.

@@ -19,7 +19,7 @@ import (
 const (
 	// maxUploads limits the uploads that a stream has in flight.
 	maxUploads = 6
-	// uploadTimeout limits the upload and the commit of one object.
+	// uploadTimeout limits the upload of one object, and separately its commit.
 	uploadTimeout = 5 * time.Minute
 )
 
@@ -166,17 +166,18 @@ func (s *stream) applyUpload(segments []plannedSegment, accepted []bool, err err
 // upload writes one object, and commits it after the previous upload, which may be nil. It reports which segments the
 // manifest has accepted, unless the error is another one than errOvertaken.
 func (s *stream) upload(ctx context.Context, segments []plannedSegment, previous *pendingUpload) (accepted []bool, err error) {
+	name, obj, err := s.put(ctx, segments, previous)
+	if previous != nil {
+		<-previous.done
+	}
 	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
-	name, obj, err := s.put(ctx, segments)
-	if previous != nil {
-		// If another leader has committed the previous offsets, they may be from a history that our records do not continue.
-		if <-previous.done; previous.err != nil {
-			// The janitor would keep an unlisted object for as long as it extends past the end of a partition.
-			return nil, errors.Join(errAfterFailure, s.propose(ctx, "drop an object", fsm.NewCommand(&metav1.DropObjects{
-				Objects: []string{name}, TimeMs: time.Now().UnixMilli(),
-			})))
-		}
+	// If another leader has committed the previous offsets, they may be from a history that our records do not continue.
+	if previous != nil && previous.err != nil {
+		// The janitor would keep an unlisted object for as long as it extends past the end of a partition.
+		return nil, errors.Join(errAfterFailure, s.propose(ctx, "drop an object", fsm.NewCommand(&metav1.DropObjects{
+			Objects: []string{name}, TimeMs: time.Now().UnixMilli(),
+		})))
 	}
 	if err != nil {
 		return nil, err
@@ -203,7 +204,7 @@ func (s *stream) upload(ctx context.Context, segments []plannedSegment, previous
 	return accepted, err
 }
 
-func (s *stream) put(ctx context.Context, segments []plannedSegment) (string, *segment.Object, error) {
+func (s *stream) put(ctx context.Context, segments []plannedSegment, previous *pendingUpload) (string, *segment.Object, error) {
 	view := s.cfg.Metadata.View()
 	name, w := upload.NewObject(view, s.cfg.NodeID, s.shard)
 	for i := range segments {
@@ -219,7 +220,12 @@ func (s *stream) put(ctx context.Context, segments []plannedSegment) (string, *s
 	if err != nil {
 		return name, nil, fmt.Errorf("build object %s: %w", name, err)
 	}
-	if err := s.cfg.Bucket.Put(ctx, name, obj.Body(), obj.SizeBytes); err != nil {
+	r := upload.Request{Bytes: obj.SizeBytes, Timeout: uploadTimeout}
+	if previous != nil {
+		r.After = previous.done
+	}
+	err = s.cfg.Scheduler.Put(ctx, r, func(ctx context.Context) error { return s.cfg.Bucket.Put(ctx, name, obj.Body(), obj.SizeBytes) })
+	if err != nil {
 		return name, nil, fmt.Errorf("put object %s: %w", name, err)
 	}
 	return name, obj, nil

@@ -71,6 +71,9 @@ type Config struct {
 	ReplaceAfter time.Duration
 	ObjectGrace  time.Duration
 
+	// UploadBytesPerSecond is 0 if there is no limit.
+	UploadBytesPerSecond int64
+
 	MergeBytesPerSecond int64
 	MergeMemory         int64
 	PurgeWithin         time.Duration
@@ -184,6 +187,7 @@ func (c *Config) settings() []setting {
 		{"max-commit-delay", duration(&c.MaxCommitDelay, 0, 100*time.Millisecond), "16ms", "longest time for which bulk writes wait to share a commit while the CPUs are saturated; 0 disables the delay"},
 		{"upload-bytes", size(&c.UploadBytes, kib, 4*gib), "64MiB", "upload a shard's records to the object store once this many bytes are pending"},
 		{"upload-interval", duration(&c.UploadInterval, 10*time.Millisecond, 24*time.Hour), "1m", "upload a shard's records once the oldest pending record is this old"},
+		{"upload-bytes-per-second", size(&c.UploadBytesPerSecond, 0, tib), "0", "limit on the rate at which the shards, merges and mirrors of this node upload together; it must exceed the rate of the writes that the node leads; 0 means no limit"},
 		{"upload-memory", size(&c.UploadMemoryBytes, 0, tib), "320MiB", "memory for the parallel uploads of all shards; each upload beyond a shard's first takes --upload-bytes of it"},
 		{"group-offsets-retention", duration(&c.GroupOffsetsRetention, time.Second, 10*365*24*time.Hour), "7d", "delete the committed offsets that a consumer group has not used for this long, unless a Kafka commit sets its own retention"},
 
@@ -209,7 +213,7 @@ func (c *Config) settings() []setting {
 		{"replace-after", duration(&c.ReplaceAfter, time.Second, 30*24*time.Hour), "10m", "move a node's replicas to a spare node after the node has been down for this long"},
 		{"object-grace", duration(&c.ObjectGrace, time.Second, 365*24*time.Hour), "1h", "time to wait before deleting an object that is no longer referenced"},
 
-		{"merge-bytes-per-second", size(&c.MergeBytesPerSecond, 0, tib), "32MiB", "rate at which merges, purges and compaction read and write objects, or three times the upload rate if that is higher; merges slow down while writes wait for a CPU; 0 disables all three"},
+		{"merge-bytes-per-second", size(&c.MergeBytesPerSecond, 0, tib), "32MiB", "rate at which merges, purges and compaction read and write objects, or three times the upload rate if that is higher; merges slow down while writes are delayed; 0 disables all three"},
 		{"merge-memory", size(&c.MergeMemory, 16*mib, 64*gib), "256MiB", "memory for a merge or a compaction pass; half of it holds keys, at about 14 bytes per key"},
 		{"purge-within", duration(&c.PurgeWithin, time.Second, 365*24*time.Hour), "24h", "rewrite an object at the latest this long after some of its records were deleted"},
 

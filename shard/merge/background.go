@@ -40,9 +40,13 @@ func (m *Merger) write(ctx context.Context, view *fsm.View, job *Job, outputs []
 		w.memoryBytes += batchOverheadBytes * int64(len(outputs[i].batches))
 	}
 	m.buffer = nil
+	var after <-chan struct{}
+	if n := len(m.writes); n > 0 {
+		after = m.writes[n-1].done
+	}
 	go func() { // joined by finishWrite
 		defer close(w.done)
-		w.committed, w.err = m.store(ctx, view, job, outputs)
+		w.committed, w.err = m.store(ctx, view, job, outputs, after)
 	}()
 	if m.cfg.Connections == nil || job.bytes < min(smallBytes, m.cfg.Policy.chunkBytes()/2) {
 		return m.finishWrite(ctx, w)

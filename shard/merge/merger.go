@@ -60,11 +60,13 @@ type Config struct {
 	BytesPerSecond int64
 	// Connections returns how many uploads may be in flight. If it is nil, each job waits for its upload.
 	Connections func() int
+	// Scheduler decides when an upload starts. It may be nil.
+	Scheduler *upload.Scheduler
 	// LedShards returns the numbers of the shards that this node leads.
 	LedShards func() []uint32
 	// MustYield reports whether jobs should wait, because uploads need the object store.
 	MustYield func() bool
-	// MustSlowDown reports whether jobs should slow down, because writes need the CPUs. It may judge by the time since its
+	// MustSlowDown reports whether jobs should slow down, because writes are delayed. It may judge by the time since its
 	// last call, and must be safe for concurrent use.
 	MustSlowDown func() bool
 	// CheckStore returns nil if it can read an object that no job uses. It must be safe for concurrent use.

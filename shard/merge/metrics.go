@@ -46,7 +46,7 @@ func newMetrics(reg prometheus.Registerer, topics topiclabel.Filter, led func() 
 			Name: "streamhouse_merge_bytes_total", Help: "Total number of bytes that merges, purges and compaction read from and wrote to the object store.",
 		}, []string{"reason", "direction"}),
 		slowedBytes: f.NewCounter(prometheus.CounterOpts{
-			Name: "streamhouse_merge_slowed_bytes_total", Help: "Total number of bytes that merges and purges requested at a reduced rate, because writes were waiting for a CPU.",
+			Name: "streamhouse_merge_slowed_bytes_total", Help: "Total number of bytes that merges and purges requested at a reduced rate, because writes were delayed.",
 		}),
 		objects: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "streamhouse_merge_objects_total", Help: "Total number of objects that merges, purges and compaction wrote.",

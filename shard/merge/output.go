@@ -96,13 +96,16 @@ func (m *Merger) delayOvertaken(outputs []output, committed map[uint64]*fsm.Segm
 
 // store is the part of write that is safe for concurrent use. It returns the segments that the manifest now lists, by
 // partition id. A segment is missing if its run has changed since it was read. After an error, the outcome is unknown.
-func (m *Merger) store(ctx context.Context, view *fsm.View, job *Job, outputs []output) (map[uint64]*fsm.Segment, error) {
+// after is upload.Request.After.
+func (m *Merger) store(
+	ctx context.Context, view *fsm.View, job *Job, outputs []output, after <-chan struct{},
+) (map[uint64]*fsm.Segment, error) {
 	committed := make(map[uint64]*fsm.Segment)
 	name, obj, err := m.build(view, job, outputs)
 	if err != nil {
 		return nil, err
 	}
-	checkedIndex, err := upload.Watch(m.cfg.Metadata, name, func() error { return m.put(ctx, job, name, obj) })
+	checkedIndex, err := upload.Watch(m.cfg.Metadata, name, func() error { return m.put(ctx, job, name, obj, after) })
 	if err != nil {
 		return nil, err
 	}
@@ -153,10 +156,11 @@ func (m *Merger) build(view *fsm.View, job *Job, outputs []output) (string, *seg
 	return name, obj, nil
 }
 
-func (m *Merger) put(ctx context.Context, job *Job, name string, obj *segment.Object) error {
-	ctx, cancel := context.WithTimeout(ctx, putTimeout)
-	defer cancel()
-	if err := m.cfg.Bucket.Put(ctx, name, obj.Body(), obj.SizeBytes); err != nil {
+func (m *Merger) put(ctx context.Context, job *Job, name string, obj *segment.Object, after <-chan struct{}) error {
+	err := m.cfg.Scheduler.Put(ctx, upload.Request{Bytes: obj.SizeBytes, After: after, Timeout: putTimeout}, func(ctx context.Context) error {
+		return m.cfg.Bucket.Put(ctx, name, obj.Body(), obj.SizeBytes)
+	})
+	if err != nil {
 		return fmt.Errorf("put object %s: %w", name, err)
 	}
 	m.metrics.bytes.WithLabelValues(job.Reason.String(), "written").Add(float64(obj.SizeBytes))

@@ -15,7 +15,7 @@ const (
 	// inflowFactor is how many bytes the merger may read and write for each byte that is uploaded, if that is more than
 	// the configured rate. With a fixed rate below the inflow, it would never catch up.
 	inflowFactor = 3
-	// slowdownFactor divides the configured rate while writes wait for a CPU.
+	// slowdownFactor divides the configured rate while writes are delayed.
 	slowdownFactor = 4
 	// maxSlowdown is how long work may be due before the merger stops slowing down. It is half of the time at which the alert
 	// MergesBehind starts, so that the slowdown never causes it.

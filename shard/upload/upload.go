@@ -1,5 +1,5 @@
-// Package upload has the steps that every writer of objects shares: naming and describing a new object, and committing
-// it to the manifest. A shard's uploader, the repair of a corrupt object and the merger use it.
+// Package upload has the steps that every writer of objects shares: naming and describing a new object, scheduling its
+// upload, and committing it to the manifest. Shards, the merger and mirrors use it.
 package upload
 
 import (

@@ -120,7 +120,7 @@ func writeAll(ctx context.Context, f *os.File, body io.ReadSeeker, sizeBytes int
 	_, err := body.Seek(0, io.SeekStart)
 	if err == nil {
 		var n int64
-		if n, err = disk.CopyUncached(f, &contextReader{ctx, body}); err == nil && n != sizeBytes {
+		if n, err = disk.CopyUncached(f, &contextReader{ctx, limitBody(ctx, body)}); err == nil && n != sizeBytes {
 			err = fmt.Errorf("body has %d bytes, expected %d", n, sizeBytes)
 		}
 	}

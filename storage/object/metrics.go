@@ -62,12 +62,16 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	return m
 }
 
-// begin counts an attempt and returns a function that records its duration, with its trace as an exemplar.
+// begin counts an attempt and returns a function that records its duration, with its trace as an exemplar. The
+// duration excludes the waits for a RateLimit, which say nothing about the store.
 func (m *Metrics) begin(ctx context.Context, op string) (end func()) {
-	start := time.Now()
+	start, waited := time.Now(), rateLimitWait(ctx)
 	m.requests.WithLabelValues(op).Inc()
 	sc := trace.SpanContextFromContext(ctx)
-	return func() { tracing.Observe(m.latency.WithLabelValues(op), time.Since(start).Seconds(), sc) }
+	return func() {
+		took := max(time.Since(start)-(rateLimitWait(ctx)-waited), 0)
+		tracing.Observe(m.latency.WithLabelValues(op), took.Seconds(), sc)
+	}
 }
 
 func (m *Metrics) countError(op, kind string) { m.errors.WithLabelValues(op, kind).Inc() }

@@ -79,7 +79,7 @@ type verifier struct {
 
 // RoundTrip implements http.RoundTripper.
 func (v verifier) RoundTrip(req *http.Request) (*http.Response, error) {
-	res, err := v.send(req)
+	res, err := v.send(limitRequest(req))
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ const (
 	maxDeleteConnections = 16
 	// halvingInterval is the least time between two reductions, so that requests that are throttled together count once.
 	halvingInterval = time.Second
-	// regrowthInterval is the time without a throttled upload for which writers regain one connection.
-	regrowthInterval = 5 * time.Second
+	// RegrowthInterval is the time without a throttled upload, or slow commits, for which writers regain one connection.
+	RegrowthInterval = 5 * time.Second
 )
 
 // throttling tracks when the object store last throttled this node. It is safe for concurrent use.
@@ -69,7 +69,7 @@ func (m *Monitor) ThrottledWithin(d time.Duration) bool {
 }
 
 func (t *throttling) connectionsLocked() int {
-	return maxConnections - max(t.withheld-int(time.Since(t.halvedAt)/regrowthInterval), 0)
+	return maxConnections - max(t.withheld-int(time.Since(t.halvedAt)/RegrowthInterval), 0)
 }
 
 // Connections returns how many uploads one writer should have in flight, which is at least 1. The number halves when the

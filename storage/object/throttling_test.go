@@ -47,7 +47,7 @@ func TestThrottlingReducesConnections(t *testing.T) {
 			require.Equal(t, 2*want, m.DeleteConnections())
 		}
 		for _, want := range []int{2, 3, 4, 5, 6, 7, 8, 8} {
-			<-time.After(regrowthInterval)
+			<-time.After(RegrowthInterval)
 			require.Equal(t, want, m.Connections())
 		}
 	})
@@ -64,7 +64,7 @@ func TestThrottledDeletionsSlowDownOnlyDeletions(t *testing.T) {
 		}
 		require.Equal(t, maxConnections, m.Connections())
 		require.False(t, m.ThrottledWithin(time.Hour))
-		<-time.After(maxConnections * regrowthInterval)
+		<-time.After(maxConnections * RegrowthInterval)
 		require.Equal(t, 16, m.DeleteConnections())
 	})
 }

@@ -1,0 +1,290 @@
+package upload
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/streamhouse/streamhouse/storage/object"
+)
+
+const (
+	// initialConnections is the limit at the start, and the number of writers that never wait for each other.
+	initialConnections = 2
+	// stallTimeout is the time without a finished upload after which those in flight may be hanging.
+	stallTimeout = 5 * time.Second
+	// stallFactor is how much longer than its predecessor an upload must take to count as interrupted by an outage.
+	stallFactor = 4
+	// catchUpFactor is the multiple of the incoming records that uploads get even while commits are slow.
+	catchUpFactor = 1.5
+	// An upload has shared a full link if it reaches less than fullLinkShare of the best recent speed, which each upload
+	// multiplies by speedDecay.
+	fullLinkShare, speedDecay = 0.75, 0.98
+	// recheckInterval is how often a writer's oldest upload checks whether it must still wait.
+	recheckInterval = 50 * time.Millisecond
+)
+
+// Request describes an upload to a Scheduler.
+type Request struct {
+	Bytes int64
+	// After is closed when the writer's previous upload has finished. It is nil if there is none.
+	After <-chan struct{}
+	// Backlog means that the upload holds records from a shard's log.
+	Backlog bool
+	// Awaited reports whether a client is waiting for the writer's uploads. It must not block, and may be nil.
+	Awaited func() bool
+	// Timeout limits the transfer, unless it is 0 or a rate limit can prolong the transfer.
+	Timeout time.Duration
+}
+
+// Scheduler shares a node's connections to the object store among its shards, mirrors and merger, so that they use only
+// what the writes leave. It is safe for concurrent use, and has no goroutine. A nil Scheduler holds nothing back.
+//
+// The limit on the uploads in flight changes by these rules:
+//
+//  1. It starts low, and each successful upload adds a connection if another one is waiting, unless the uploads
+//     have begun to slow each other down.
+//  2. It halves in each period of slow commits after the first, and then grows back linearly. These are the steps by
+//     which object.Monitor.Connections responds to a store that throttles. An upload that fails or hangs sets it to 1.
+//  3. It grows, and never halves, while the shards upload less than catchUpFactor times the records that arrive.
+//
+// At a limit of 1, each writer commits an upload before it starts the next, so slow commits leave gaps for replication. Two
+// writers then do not wait for each other, which would idle the link. More writers would fill the gaps, and so take turns.
+//
+// Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and does
+// not wait for uploads that hang.
+//
+// A rate that follows the commits was rejected. It needs the capacity of the link, which TCP finds by itself,
+// and it would stop the uploads whenever something else slows down the commits.
+type Scheduler struct {
+	rateLimit *object.RateLimit // may be nil
+	metrics   *metrics
+
+	mu            sync.Mutex
+	limit, active int
+	waiting       []*ticket // oldest first
+	// progressAt is when an upload last succeeded, or started while none was in flight. lastTook is how long the last
+	// successful one took.
+	progressAt time.Time
+	lastTook   time.Duration
+	bestSpeed  float64 // of one upload, in bytes per second
+
+	commits     commitLatency
+	slowPeriods int // the consecutive periods of slow commits until slowAt
+	slowAt      time.Time
+	// reduced means that rule 2 applies. changedAt is when an upload last changed the limit.
+	reduced   bool
+	changedAt time.Time
+
+	// total counts since the start, and atLastUpload is its value when a shard last finished an upload.
+	total, atLastUpload traffic
+	behind              bool // the condition of rule 3, as of that upload
+}
+
+// traffic counts the bytes that the node's leaders have committed and uploaded.
+type traffic struct{ committed, uploaded int64 }
+
+// ticket is an upload that is waiting or in flight. The Scheduler's mutex guards it.
+type ticket struct {
+	Request
+
+	oldest   bool          // whether it is its writer's oldest upload
+	queued   bool          // whether it has had to wait as the oldest
+	admitted chan struct{} // closed when the fields below are set
+	start    time.Time
+	atStart  traffic
+	// interruptedAfter is the duration from which the upload says nothing about the capacity of the link.
+	interruptedAfter time.Duration
+}
+
+// NewScheduler returns a scheduler whose uploads send at most bytesPerSecond together, unless that is 0. reg may be nil.
+func NewScheduler(bytesPerSecond int64, reg prometheus.Registerer) *Scheduler {
+	s := &Scheduler{limit: initialConnections}
+	if bytesPerSecond > 0 {
+		s.rateLimit = object.NewRateLimit(bytesPerSecond)
+	}
+	s.metrics = newMetrics(reg, s, bytesPerSecond)
+	return s
+}
+
+// Put waits until an upload may start, and then calls put, which must pass its context to the bucket.
+func (s *Scheduler) Put(ctx context.Context, r Request, put func(context.Context) error) (err error) {
+	waited := func() time.Duration { return 0 }
+	if s != nil {
+		t := &ticket{Request: r, admitted: make(chan struct{})}
+		defer func() { s.finish(t, waited(), err) }()
+		if err := s.await(ctx, t); err != nil {
+			return err
+		}
+	}
+	if s != nil && s.rateLimit != nil {
+		ctx, waited = s.rateLimit.Apply(ctx)
+	} else if r.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, r.Timeout)
+		defer cancel()
+	}
+	return put(ctx)
+}
+
+// ObserveCommit records that a shard leader has committed an entry of the given size.
+func (s *Scheduler) ObserveCommit(bytes int, took time.Duration) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total.committed += int64(bytes)
+	now := time.Now()
+	if !s.commits.add(now, took) {
+		return
+	}
+	needed := s.behind && slices.ContainsFunc(s.waiting, func(t *ticket) bool { return t.Backlog })
+	risePeriods := 0
+	switch {
+	case s.active == 0:
+		risePeriods = usualPeriods
+	case s.limit == 1 || needed: // The uploads cannot yield any further, so what remains eventually becomes usual.
+		risePeriods = usualPeriodsWithUploads
+	}
+	if !s.commits.endPeriod(risePeriods) {
+		s.slowPeriods = 0
+		return
+	}
+	if !s.slowLocked() {
+		s.slowPeriods = 0
+	}
+	if s.slowPeriods, s.slowAt = s.slowPeriods+1, now; s.slowPeriods > 1 && s.active > 0 && !needed {
+		s.limit, s.reduced = max(min(s.limit, s.active)/2, 1), true
+	}
+}
+
+// Yielding reports whether background work is being held back because of slow commits or a recent outage.
+// Work that paces itself should then slow down. It never blocks for long.
+func (s *Scheduler) Yielding() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.slowPeriods > 1 && s.slowLocked() || s.reduced && len(s.waiting) > 0
+}
+
+func (s *Scheduler) slowLocked() bool {
+	return s.slowPeriods > 0 && time.Since(s.slowAt) < object.RegrowthInterval
+}
+
+// await blocks until t is admitted or ctx is done.
+func (s *Scheduler) await(ctx context.Context, t *ticket) error {
+	start, after := time.Now(), t.After
+	defer func() { s.metrics.connectionWait.Add(time.Since(start).Seconds()) }()
+	s.mu.Lock()
+	s.reduced = s.reduced && (len(s.waiting) > 0 || !s.settledLocked())
+	s.waiting = append(s.waiting, t)
+	for {
+		if t.oldest = after == nil; s.mayStartLocked(t) {
+			s.admitLocked()
+		}
+		admitted := !t.start.IsZero()
+		t.queued = t.oldest
+		s.mu.Unlock()
+		if admitted {
+			return nil
+		}
+		var recheck <-chan time.Time
+		if after == nil {
+			recheck = time.After(recheckInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.admitted:
+			return nil
+		case <-after:
+			after = nil
+		case <-recheck:
+		}
+		s.mu.Lock()
+	}
+}
+
+// admitLocked starts the uploads that need not wait any longer.
+func (s *Scheduler) admitLocked() {
+	for _, oldest := range []bool{true, false} {
+		s.waiting = slices.DeleteFunc(s.waiting, func(t *ticket) bool {
+			if t.oldest != oldest || !s.mayStartLocked(t) {
+				return false
+			}
+			t.start, t.atStart, t.interruptedAfter = time.Now(), s.total, max(stallTimeout, stallFactor*s.lastTook)
+			if s.active++; s.active == 1 {
+				s.progressAt = t.start
+			}
+			close(t.admitted)
+			return true
+		})
+	}
+}
+
+func (s *Scheduler) mayStartLocked(t *ticket) bool {
+	stalled := s.active > 0 && time.Since(s.progressAt) >= stallTimeout
+	if t.oldest {
+		return !s.reduced || s.active < s.limit || stalled || t.Awaited != nil && t.Awaited() ||
+			s.active < initialConnections && !slices.ContainsFunc(s.waiting, func(w *ticket) bool { return w.queued })
+	}
+	if s.reduced && s.limit == 1 {
+		return false
+	}
+	// Uploads that pile up at a store that hangs would all resume at the same moment.
+	return s.active < s.limit && !stalled
+}
+
+// finish removes t, which may not have started. limited is how long it has waited for the rate limit.
+func (s *Scheduler) finish(t *ticket, limited time.Duration, err error) {
+	s.metrics.rateWait.Add(limited.Seconds())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t.start.IsZero() {
+		s.waiting = slices.DeleteFunc(s.waiting, func(other *ticket) bool { return other == t })
+		return
+	}
+	defer s.admitLocked()
+	s.active--
+	took := time.Since(t.start)
+	speed := float64(t.Bytes) / max(took, time.Millisecond).Seconds()
+	if err == nil {
+		s.bestSpeed = max(s.bestSpeed*speedDecay, speed)
+		s.countLocked(t, took)
+	}
+	switch {
+	case errors.Is(err, context.Canceled):
+	case err != nil || took > t.interruptedAfter:
+		s.limit, s.behind, s.reduced, s.changedAt = 1, false, true, time.Now()
+	case len(s.waiting) == 0 || limited > took/2: // Another connection would not help.
+	case t.Backlog && s.behind, speed >= fullLinkShare*s.bestSpeed && s.commitsAllowGrowthLocked():
+		s.limit, s.changedAt = s.limit+1, time.Now()
+	}
+}
+
+func (s *Scheduler) commitsAllowGrowthLocked() bool {
+	return !s.slowLocked() && (!s.reduced || s.settledLocked())
+}
+
+// settledLocked reports whether a reduced limit is due for its next connection.
+func (s *Scheduler) settledLocked() bool {
+	return min(time.Since(s.slowAt), time.Since(s.changedAt)) >= object.RegrowthInterval
+}
+
+// countLocked records a successful upload.
+func (s *Scheduler) countLocked(t *ticket, took time.Duration) {
+	s.metrics.bytes.Add(float64(t.Bytes))
+	s.progressAt, s.lastTook = time.Now(), took
+	if !t.Backlog {
+		return
+	}
+	s.total.uploaded += t.Bytes
+	// The comparison covers the whole upload, and any time before it in which other writers had the connections.
+	committed := s.total.committed - min(t.atStart.committed, s.atLastUpload.committed)
+	s.behind = float64(s.total.uploaded-t.atStart.uploaded) < catchUpFactor*float64(committed)
+	s.atLastUpload = s.total
+}
