@@ -32,6 +32,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/listener/httpapi"
 	"github.com/streamhouse/streamhouse/listener/kafka"
@@ -92,7 +93,6 @@ type Node struct {
 	auth           *auth.Authorizer
 	metadata       lazyMetadata
 	conns          prometheus.Gauge
-	rejectedConns  prometheus.Counter // rejected connections
 	blockCache     *cache.Cache
 	identity       *bootstrap.IdentityFile
 	filesSetAside  bool
@@ -200,7 +200,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.log.Info("node is up", "grpc", n.grpc.Addr().String())
 		<-ctx.Done()
 	}
-	err := n.exitReason(ctx, startErr)
+	err := disk.ExplainPermission(n.exitReason(ctx, startErr))
 	n.stopping.Store(true)
 	if n.cfg.Rejoin && len(n.cfg.Join) > 0 && bootstrap.WasRemoved(err) { // without --join, a new node could not find the cluster
 		return n.setAside(st)
@@ -293,7 +293,9 @@ func (n *Node) Ready(context.Context) error {
 		}
 		return errors.New("the node is starting")
 	}
-	if err := cmp.Or(n.guard.Err(), n.group.Ready()); err != nil {
+	if err := cmp.Or(n.guard.Err(), n.group.Ready()); errors.Is(err, metadata.ErrNoLeader) {
+		return fmt.Errorf("%w; %s", err, n.member.Membership())
+	} else if err != nil {
 		return err
 	}
 	if s := n.group.View().Access(); n.cfg.BootstrapAdminFile != "" && s.Mode() == access.Enforce && !s.HasAdmin() {

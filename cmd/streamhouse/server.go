@@ -35,7 +35,8 @@ in a YAML file (--config). Flags override environment variables, which override 
 
 --check reports the startup errors that can be detected without network access: invalid
 settings or certificates, an invalid object store URL or region, a data directory that
-belongs to another node, and paths that are not writable. It changes nothing.`,
+belongs to another node, and paths that are not writable, including the files of replicas.
+Run it as the node's user. It changes nothing.`,
 		Example: `  streamhouse server --data-dir /var/lib/streamhouse
   streamhouse server --config /etc/streamhouse/node.yaml --log-format json
   streamhouse server --config /etc/streamhouse/node.yaml --check`,
