@@ -121,11 +121,11 @@ func observeEach[T any](t *testing.T, versions []*version, observe func(*testing
 	return results
 }
 
-// The manual lists exactly the exceptions that TestReleasedBehaviorRemains makes.
+// The manual's first table of disagreements lists exactly the exceptions that TestReleasedBehaviorRemains makes.
 func TestDisagreementsAreDocumented(t *testing.T) {
 	manual, err := os.ReadFile("../docs/reference/compatibility.md")
 	require.NoError(t, err)
-	_, section, _ := strings.Cut(string(manual), "### Where releases disagree\n")
+	_, section, _ := strings.Cut(string(manual), "#### Commands, configs and schemas\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	_, rows, _ := strings.Cut(section, "--- |\n")
 	documented, excepted := make(map[string]bool), make(map[string]bool)
