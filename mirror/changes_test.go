@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -62,9 +63,10 @@ func TestResumeConfirmsOnlyTheSilenceThatTheStatusNames(t *testing.T) {
 			return noticeText(res.GetNotices())
 		}
 		require.Contains(t, resume(false, "a"), "skips nothing")
-		f.cfg.Problems = func() []copier.Problem {
-			return []copier.Problem{{Mirror: "old", Topic: "a", Message: copier.SkipCommand("old", "a")}}
-		}
+		problem := copier.Problem{Mirror: "old", Topic: "a", Message: copier.SkipCommand("old", "a")}
+		f.cfg.Problems = func() []copier.Problem { return []copier.Problem{problem} }
+		require.Contains(t, resume(false, "a"), "skips nothing", "the wording decides nothing")
+		problem.Message, problem.AwaitsConfirmation = "any wording", true
 		require.Contains(t, resume(false), "name the topic")
 		require.Contains(t, resume(false, ".*"), "name the topic")
 		require.Contains(t, resume(true, "a"), "partition 0 skips the offsets 2 to 4")
@@ -74,6 +76,15 @@ func TestResumeConfirmsOnlyTheSilenceThatTheStatusNames(t *testing.T) {
 		require.Equal(t, map[int32]int64{0: 5}, f.stored("a").Mirror.GetSkipTo())
 		require.Equal(t, caughtUpMs, f.stored("a").Mirror.GetCaughtUpMs())
 	})
+}
+
+func TestOlderNodeAsksForAConfirmationInItsError(t *testing.T) {
+	res := &nodev1.GetMirrorErrorsResponse{Topics: map[string]string{
+		"a": "partition 0: confirm that with: streamhouse mirror resume old --topics a --skip", "b": "the upload failed",
+	}}
+	require.True(t, awaitsConfirmation(res, "old", "a"))
+	require.False(t, awaitsConfirmation(res, "old", "b"))
+	require.False(t, awaitsConfirmation(nil, "old", "a"))
 }
 
 func TestResetAndDeleteSpareWhatCannotBeCopiedAgain(t *testing.T) {

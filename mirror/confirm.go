@@ -36,7 +36,7 @@ func (c *Controller) planConfirmations(
 	for _, t := range copying.topics {
 		command, asked := copier.SkipCommand(sel.mirror.Name, t.Name), false
 		for _, res := range byNode {
-			asked = asked || strings.Contains(res.GetTopics()[t.Name], command)
+			asked = asked || awaitsConfirmation(res, sel.mirror.Name, t.Name)
 		}
 		switch named := slices.Contains(patterns, t.Name) || slices.Contains(patterns, regexp.QuoteMeta(t.Name)); {
 		case asked && named:
@@ -54,6 +54,15 @@ func (c *Controller) planConfirmations(
 		}
 	}
 	return copying.where(func(t *fsm.Topic) bool { return planned[t.Name] }), changes, nil
+}
+
+// awaitsConfirmation reports whether a node asks for a confirmation for a topic. A node of release 0.5.0 says so only in
+// its error, with this fixed wording.
+func awaitsConfirmation(res *nodev1.GetMirrorErrorsResponse, mirror, topic string) bool {
+	if awaits, reported := res.GetAwaitsConfirmation()[topic]; reported {
+		return awaits
+	}
+	return strings.Contains(res.GetTopics()[topic], "streamhouse mirror resume "+mirror+" --topics "+topic+" --skip")
 }
 
 // planConfirmation returns nil if the source is no longer silent.

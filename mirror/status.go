@@ -171,10 +171,12 @@ func (c *Controller) GetMirrorStatus(ctx context.Context, req *nodev1.GetMirrorS
 
 // GetMirrorErrors implements routing.Mirrors.
 func (c *Controller) GetMirrorErrors(req *nodev1.GetMirrorErrorsRequest) *nodev1.GetMirrorErrorsResponse {
-	res := &nodev1.GetMirrorErrorsResponse{Topics: make(map[string]string), MaxRecordBytes: int64(c.cfg.MaxRecordBytes)}
+	res := &nodev1.GetMirrorErrorsResponse{
+		Topics: make(map[string]string), AwaitsConfirmation: make(map[string]bool), MaxRecordBytes: int64(c.cfg.MaxRecordBytes),
+	}
 	for _, p := range c.cfg.Problems() {
 		if m, ok := c.meta.View().Mirror(p.Mirror); ok && m.ID == req.GetMirrorId() {
-			res.Topics[p.Topic] = source.Printable(p.Message)
+			res.Topics[p.Topic], res.AwaitsConfirmation[p.Topic] = source.Printable(p.Message), p.AwaitsConfirmation
 		}
 	}
 	if spec := req.GetSpec(); spec != nil {

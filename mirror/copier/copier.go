@@ -72,6 +72,8 @@ type Config struct {
 // Problem is an error that keeps a topic from being copied, and that is being retried.
 type Problem struct {
 	Mirror, Topic, Message string
+	// AwaitsConfirmation is set if an operator can let the copy continue, by confirming that offsets are empty.
+	AwaitsConfirmation bool
 }
 
 // Copier copies the mirrored partitions of the shards that its node leads.
@@ -121,7 +123,21 @@ func (c *Copier) Report() (problems []Problem) {
 	slices.SortFunc(problems, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.Mirror, b.Mirror), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Message, b.Message))
 	})
-	return slices.CompactFunc(problems, func(a, b Problem) bool { return a.Mirror == b.Mirror && a.Topic == b.Topic })
+	return firstOfEachTopic(problems)
+}
+
+// firstOfEachTopic keeps one of the adjacent problems of a topic. It prefers one that awaits a confirmation, because that
+// can be given only for a topic whose status asks for it.
+func firstOfEachTopic(problems []Problem) (kept []Problem) {
+	for _, p := range problems {
+		switch last := len(kept) - 1; {
+		case last < 0 || kept[last].Mirror != p.Mirror || kept[last].Topic != p.Topic:
+			kept = append(kept, p)
+		case p.AwaitsConfirmation && !kept[last].AwaitsConfirmation:
+			kept[last] = p
+		}
+	}
+	return kept
 }
 
 // Run copies records until ctx is done, and then returns nil.

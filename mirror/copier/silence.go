@@ -42,17 +42,22 @@ func (s *silence) keepOnlyAt(offset int64) {
 }
 
 // SkipCommand returns the command that confirms that compaction has emptied the end of a topic's silent partitions. The
-// message of a Problem contains it once such a confirmation is possible.
+// message of a Problem contains it once such a confirmation is possible. Nodes of release 0.5.0 search for this text.
 func SkipCommand(mirror, topic string) string {
 	return fmt.Sprintf("streamhouse mirror resume %s --topics %s --skip", mirror, topic)
 }
+
+// confirmableError is a silence that an operator can confirm.
+type confirmableError struct{ error }
+
+func (e confirmableError) Unwrap() error { return e.error }
 
 func (s *stream) explainSilence(p *partition, e *source.SilenceError, lasted time.Duration) error {
 	if !p.target.MayEndEmpty || lasted < longSilence {
 		return e
 	}
-	return fmt.Errorf("%w; if it reads them from slow storage, wait; if compaction has removed them, as older Kafka releases can, confirm that with: %s",
-		e, SkipCommand(s.link.name, p.topic.Name))
+	return confirmableError{fmt.Errorf("%w; if it reads them from slow storage, wait; "+
+		"if compaction has removed them, as older Kafka releases can, confirm that with: %s", e, SkipCommand(s.link.name, p.topic.Name))}
 }
 
 // confirms reports whether an operator has confirmed that the partition's end is empty, given the source's last stable

@@ -44,6 +44,7 @@ func TestWaitsForColdRecords(t *testing.T) {
 			require.Empty(f.t, n.Report())
 			message := f.awaitProblem(n, "no records for the offsets 2 to 4")
 			require.Equal(f.t, tc.confirmable, strings.Contains(message, "mirror resume m --topics compacted --skip"))
+			require.Equal(f.t, tc.confirmable, n.Report()[0].AwaitsConfirmation)
 			if !tc.confirmable {
 				f.resume(tc.topic, map[int32]int64{0: 5, 1: 5})
 			}
@@ -116,6 +117,7 @@ func TestSilenceHidesNoDivergence(t *testing.T) {
 			f.fill(6, 1)(l)
 		})
 		f.awaitProblem(n, "--skip")
+		require.True(f.t, n.Report()[0].AwaitsConfirmation)
 		require.EqualValues(f.t, 5, f.partition("compacted", 0).NextBase())
 		warm.Store(true)
 		f.awaitFault("compacted", fsm.FaultDiverged, "at offset 4")
@@ -215,4 +217,9 @@ func TestLongFirstCopyIsStaleOnlyIfAnOffsetIsEmpty(t *testing.T) {
 		f.awaitCopy("dense")
 		f.awaitFault("sparse", fsm.FaultStale, "before a reset, raise")
 	})
+}
+
+func TestAnotherErrorHidesNoRequestForAConfirmation(t *testing.T) {
+	waiting, other := Problem{"m", "a", "silent", true}, Problem{"m", "b", "failed", false}
+	require.Equal(t, []Problem{waiting, other}, firstOfEachTopic([]Problem{{"m", "a", "failed", false}, waiting, other}))
 }

@@ -307,9 +307,11 @@ func (s *stream) report(ctx context.Context) {
 	}
 	var problems []Problem
 	for _, p := range s.partitions {
-		if p.err != nil && (len(problems) == 0 || problems[len(problems)-1].Topic != p.topic.Name) {
-			problems = append(problems, Problem{s.link.name, p.topic.Name, p.err.Error()})
+		if p.err != nil {
+			_, confirmable := errors.AsType[confirmableError](p.err)
+			problems = append(problems, Problem{s.link.name, p.topic.Name, p.err.Error(), confirmable})
 		}
 	}
+	problems = firstOfEachTopic(problems)
 	s.problems.Store(&problems)
 }

@@ -6010,8 +6010,11 @@ type GetMirrorErrorsResponse struct {
 	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
 	// The node's --max-record-bytes, or 0 from a release that does not report it.
 	MaxRecordBytes int64 `protobuf:"varint,3,opt,name=max_record_bytes,json=maxRecordBytes,proto3" json:"max_record_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the copy of a topic waits for an operator to confirm that offsets are empty. It has an entry for each key of
+	// topics, except from a release that does not report it.
+	AwaitsConfirmation map[string]bool `protobuf:"bytes,4,rep,name=awaits_confirmation,json=awaitsConfirmation,proto3" json:"awaits_confirmation,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetMirrorErrorsResponse) Reset() {
@@ -6063,6 +6066,13 @@ func (x *GetMirrorErrorsResponse) GetMaxRecordBytes() int64 {
 		return x.MaxRecordBytes
 	}
 	return 0
+}
+
+func (x *GetMirrorErrorsResponse) GetAwaitsConfirmation() map[string]bool {
+	if x != nil {
+		return x.AwaitsConfirmation
+	}
+	return nil
 }
 
 // GetBalancePlanRequest has no parameters.
@@ -6591,14 +6601,18 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x19CopyMirrorSchemasResponse\"e\n" +
 	"\x16GetMirrorErrorsRequest\x12\x1b\n" +
 	"\tmirror_id\x18\x01 \x01(\tR\bmirrorId\x12.\n" +
-	"\x04spec\x18\x02 \x01(\v2\x1a.streamhouse.v1.MirrorSpecR\x04spec\"\xe8\x01\n" +
+	"\x04spec\x18\x02 \x01(\v2\x1a.streamhouse.v1.MirrorSpecR\x04spec\"\xa6\x03\n" +
 	"\x17GetMirrorErrorsResponse\x12P\n" +
 	"\x06topics\x18\x01 \x03(\v28.streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntryR\x06topics\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x12(\n" +
-	"\x10max_record_bytes\x18\x03 \x01(\x03R\x0emaxRecordBytes\x1a9\n" +
+	"\x10max_record_bytes\x18\x03 \x01(\x03R\x0emaxRecordBytes\x12u\n" +
+	"\x13awaits_confirmation\x18\x04 \x03(\v2D.streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntryR\x12awaitsConfirmation\x1a9\n" +
 	"\vTopicsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x17\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aE\n" +
+	"\x17AwaitsConfirmationEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\x17\n" +
 	"\x15GetBalancePlanRequest\"V\n" +
 	"\x16GetBalancePlanResponse\x12<\n" +
 	"\abalance\x18\x01 \x01(\v2\".streamhouse.v1.GetBalanceResponseR\abalance*\x96\x01\n" +
@@ -6671,7 +6685,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -6776,50 +6790,51 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	nil,                                // 100: streamhouse.node.v1.JoinRequest.ListenersEntry
 	nil,                                // 101: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
 	nil,                                // 102: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	(*v1.TransactionRef)(nil),          // 103: streamhouse.meta.v1.TransactionRef
-	(*v1.TransactionCommand)(nil),      // 104: streamhouse.meta.v1.TransactionCommand
-	(*v1.TransactionMarker)(nil),       // 105: streamhouse.meta.v1.TransactionMarker
-	(*v1.ShardTransactionalId)(nil),    // 106: streamhouse.meta.v1.ShardTransactionalId
-	(*v1.GroupCopy)(nil),               // 107: streamhouse.meta.v1.GroupCopy
-	(*v11.NodeReport)(nil),             // 108: streamhouse.v1.NodeReport
-	(*v11.NodeLoad)(nil),               // 109: streamhouse.v1.NodeLoad
-	(*v11.ShardLoad)(nil),              // 110: streamhouse.v1.ShardLoad
-	(*v11.GetMirrorRequest)(nil),       // 111: streamhouse.v1.GetMirrorRequest
-	(*v11.GetMirrorResponse)(nil),      // 112: streamhouse.v1.GetMirrorResponse
-	(*v11.MirrorSpec)(nil),             // 113: streamhouse.v1.MirrorSpec
-	(*v11.GetBalanceResponse)(nil),     // 114: streamhouse.v1.GetBalanceResponse
-	(*PrepareQueueRequest)(nil),        // 115: streamhouse.node.v1.PrepareQueueRequest
-	(*GetQueueMembersRequest)(nil),     // 116: streamhouse.node.v1.GetQueueMembersRequest
-	(*GetQueuePartitionsRequest)(nil),  // 117: streamhouse.node.v1.GetQueuePartitionsRequest
-	(*GetUnsettledRequest)(nil),        // 118: streamhouse.node.v1.GetUnsettledRequest
-	(*LockRecordsRequest)(nil),         // 119: streamhouse.node.v1.LockRecordsRequest
-	(*AwaitRecordsRequest)(nil),        // 120: streamhouse.node.v1.AwaitRecordsRequest
-	(*SettleRecordsRequest)(nil),       // 121: streamhouse.node.v1.SettleRecordsRequest
-	(*RefundRecordsRequest)(nil),       // 122: streamhouse.node.v1.RefundRecordsRequest
-	(*RequeueRecordsRequest)(nil),      // 123: streamhouse.node.v1.RequeueRecordsRequest
-	(*GetMemberRiskRequest)(nil),       // 124: streamhouse.node.v1.GetMemberRiskRequest
-	(*PrepareQueueResponse)(nil),       // 125: streamhouse.node.v1.PrepareQueueResponse
-	(*GetQueueMembersResponse)(nil),    // 126: streamhouse.node.v1.GetQueueMembersResponse
-	(*GetQueuePartitionsResponse)(nil), // 127: streamhouse.node.v1.GetQueuePartitionsResponse
-	(*GetUnsettledResponse)(nil),       // 128: streamhouse.node.v1.GetUnsettledResponse
-	(*LockRecordsResponse)(nil),        // 129: streamhouse.node.v1.LockRecordsResponse
-	(*AwaitRecordsResponse)(nil),       // 130: streamhouse.node.v1.AwaitRecordsResponse
-	(*SettleRecordsResponse)(nil),      // 131: streamhouse.node.v1.SettleRecordsResponse
-	(*RefundRecordsResponse)(nil),      // 132: streamhouse.node.v1.RefundRecordsResponse
-	(*RequeueRecordsResponse)(nil),     // 133: streamhouse.node.v1.RequeueRecordsResponse
-	(*GetMemberRiskResponse)(nil),      // 134: streamhouse.node.v1.GetMemberRiskResponse
+	nil,                                // 103: streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	(*v1.TransactionRef)(nil),          // 104: streamhouse.meta.v1.TransactionRef
+	(*v1.TransactionCommand)(nil),      // 105: streamhouse.meta.v1.TransactionCommand
+	(*v1.TransactionMarker)(nil),       // 106: streamhouse.meta.v1.TransactionMarker
+	(*v1.ShardTransactionalId)(nil),    // 107: streamhouse.meta.v1.ShardTransactionalId
+	(*v1.GroupCopy)(nil),               // 108: streamhouse.meta.v1.GroupCopy
+	(*v11.NodeReport)(nil),             // 109: streamhouse.v1.NodeReport
+	(*v11.NodeLoad)(nil),               // 110: streamhouse.v1.NodeLoad
+	(*v11.ShardLoad)(nil),              // 111: streamhouse.v1.ShardLoad
+	(*v11.GetMirrorRequest)(nil),       // 112: streamhouse.v1.GetMirrorRequest
+	(*v11.GetMirrorResponse)(nil),      // 113: streamhouse.v1.GetMirrorResponse
+	(*v11.MirrorSpec)(nil),             // 114: streamhouse.v1.MirrorSpec
+	(*v11.GetBalanceResponse)(nil),     // 115: streamhouse.v1.GetBalanceResponse
+	(*PrepareQueueRequest)(nil),        // 116: streamhouse.node.v1.PrepareQueueRequest
+	(*GetQueueMembersRequest)(nil),     // 117: streamhouse.node.v1.GetQueueMembersRequest
+	(*GetQueuePartitionsRequest)(nil),  // 118: streamhouse.node.v1.GetQueuePartitionsRequest
+	(*GetUnsettledRequest)(nil),        // 119: streamhouse.node.v1.GetUnsettledRequest
+	(*LockRecordsRequest)(nil),         // 120: streamhouse.node.v1.LockRecordsRequest
+	(*AwaitRecordsRequest)(nil),        // 121: streamhouse.node.v1.AwaitRecordsRequest
+	(*SettleRecordsRequest)(nil),       // 122: streamhouse.node.v1.SettleRecordsRequest
+	(*RefundRecordsRequest)(nil),       // 123: streamhouse.node.v1.RefundRecordsRequest
+	(*RequeueRecordsRequest)(nil),      // 124: streamhouse.node.v1.RequeueRecordsRequest
+	(*GetMemberRiskRequest)(nil),       // 125: streamhouse.node.v1.GetMemberRiskRequest
+	(*PrepareQueueResponse)(nil),       // 126: streamhouse.node.v1.PrepareQueueResponse
+	(*GetQueueMembersResponse)(nil),    // 127: streamhouse.node.v1.GetQueueMembersResponse
+	(*GetQueuePartitionsResponse)(nil), // 128: streamhouse.node.v1.GetQueuePartitionsResponse
+	(*GetUnsettledResponse)(nil),       // 129: streamhouse.node.v1.GetUnsettledResponse
+	(*LockRecordsResponse)(nil),        // 130: streamhouse.node.v1.LockRecordsResponse
+	(*AwaitRecordsResponse)(nil),       // 131: streamhouse.node.v1.AwaitRecordsResponse
+	(*SettleRecordsResponse)(nil),      // 132: streamhouse.node.v1.SettleRecordsResponse
+	(*RefundRecordsResponse)(nil),      // 133: streamhouse.node.v1.RefundRecordsResponse
+	(*RequeueRecordsResponse)(nil),     // 134: streamhouse.node.v1.RequeueRecordsResponse
+	(*GetMemberRiskResponse)(nil),      // 135: streamhouse.node.v1.GetMemberRiskResponse
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	100, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,   // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
-	103, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	104, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
+	104, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	105, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
 	8,   // 4: streamhouse.node.v1.RunTransactionRequest.writes:type_name -> streamhouse.node.v1.PartitionBatch
-	103, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	105, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
-	106, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	104, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	106, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
+	107, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
 	17,  // 8: streamhouse.node.v1.GetTransactionsResponse.parts:type_name -> streamhouse.node.v1.OpenPart
-	103, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	104, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
 	19,  // 10: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	22,  // 11: streamhouse.node.v1.GetHighWatermarkResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	26,  // 12: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
@@ -6830,14 +6845,14 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	32,  // 17: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	32,  // 18: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	42,  // 19: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
-	107, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	108, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
 	44,  // 21: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
 	46,  // 22: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
 	49,  // 23: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
 	50,  // 24: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
 	53,  // 25: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
 	54,  // 26: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	108, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	109, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
 	57,  // 28: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
 	68,  // 29: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
 	101, // 30: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
@@ -6856,113 +6871,114 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	84,  // 43: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
 	75,  // 44: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
 	85,  // 45: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	109, // 46: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
-	110, // 47: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
-	111, // 48: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
-	112, // 49: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
-	113, // 50: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
+	110, // 46: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
+	111, // 47: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
+	112, // 48: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
+	113, // 49: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
+	114, // 50: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
 	102, // 51: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	114, // 52: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
-	59,  // 53: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,   // 54: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,   // 55: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,   // 56: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,   // 57: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	20,  // 58: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	24,  // 59: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	27,  // 60: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	29,  // 61: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	31,  // 62: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	34,  // 63: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	36,  // 64: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	38,  // 65: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	40,  // 66: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
-	43,  // 67: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	47,  // 68: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	51,  // 69: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	73,  // 70: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	115, // 71: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
-	116, // 72: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
-	117, // 73: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
-	118, // 74: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
-	9,   // 75: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
-	11,  // 76: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
-	13,  // 77: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
-	15,  // 78: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
-	88,  // 79: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
-	90,  // 80: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
-	98,  // 81: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
-	92,  // 82: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
-	96,  // 83: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
-	94,  // 84: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
-	119, // 85: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
-	120, // 86: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
-	121, // 87: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
-	122, // 88: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
-	123, // 89: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
-	124, // 90: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
-	55,  // 91: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	58,  // 92: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	60,  // 93: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	62,  // 94: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	66,  // 95: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	69,  // 96: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	71,  // 97: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	76,  // 98: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	80,  // 99: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	86,  // 100: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,   // 101: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,   // 102: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,   // 103: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	18,  // 104: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	21,  // 105: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	25,  // 106: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	28,  // 107: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	30,  // 108: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	33,  // 109: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	35,  // 110: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	37,  // 111: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	39,  // 112: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	41,  // 113: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
-	45,  // 114: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	48,  // 115: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	52,  // 116: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	74,  // 117: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	125, // 118: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
-	126, // 119: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
-	127, // 120: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
-	128, // 121: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
-	10,  // 122: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
-	12,  // 123: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
-	14,  // 124: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
-	16,  // 125: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
-	89,  // 126: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
-	91,  // 127: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
-	99,  // 128: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
-	93,  // 129: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
-	97,  // 130: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
-	95,  // 131: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
-	129, // 132: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
-	130, // 133: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
-	131, // 134: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
-	132, // 135: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
-	133, // 136: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
-	134, // 137: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
-	56,  // 138: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	59,  // 139: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	61,  // 140: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	63,  // 141: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	67,  // 142: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	70,  // 143: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	72,  // 144: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	77,  // 145: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	82,  // 146: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	87,  // 147: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	101, // [101:148] is the sub-list for method output_type
-	54,  // [54:101] is the sub-list for method input_type
-	54,  // [54:54] is the sub-list for extension type_name
-	54,  // [54:54] is the sub-list for extension extendee
-	0,   // [0:54] is the sub-list for field type_name
+	103, // 52: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	115, // 53: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
+	59,  // 54: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,   // 55: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,   // 56: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,   // 57: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,   // 58: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	20,  // 59: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	24,  // 60: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	27,  // 61: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	29,  // 62: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	31,  // 63: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	34,  // 64: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	36,  // 65: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	38,  // 66: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	40,  // 67: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
+	43,  // 68: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	47,  // 69: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	51,  // 70: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	73,  // 71: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	116, // 72: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
+	117, // 73: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
+	118, // 74: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
+	119, // 75: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
+	9,   // 76: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
+	11,  // 77: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
+	13,  // 78: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
+	15,  // 79: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
+	88,  // 80: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
+	90,  // 81: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
+	98,  // 82: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
+	92,  // 83: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
+	96,  // 84: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
+	94,  // 85: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
+	120, // 86: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
+	121, // 87: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
+	122, // 88: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
+	123, // 89: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
+	124, // 90: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
+	125, // 91: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
+	55,  // 92: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	58,  // 93: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	60,  // 94: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	62,  // 95: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	66,  // 96: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	69,  // 97: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	71,  // 98: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	76,  // 99: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	80,  // 100: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	86,  // 101: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,   // 102: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,   // 103: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,   // 104: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	18,  // 105: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	21,  // 106: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	25,  // 107: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	28,  // 108: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	30,  // 109: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	33,  // 110: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	35,  // 111: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	37,  // 112: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	39,  // 113: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	41,  // 114: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
+	45,  // 115: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	48,  // 116: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	52,  // 117: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	74,  // 118: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	126, // 119: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
+	127, // 120: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
+	128, // 121: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
+	129, // 122: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
+	10,  // 123: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12,  // 124: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14,  // 125: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	16,  // 126: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
+	89,  // 127: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
+	91,  // 128: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
+	99,  // 129: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
+	93,  // 130: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
+	97,  // 131: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
+	95,  // 132: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
+	130, // 133: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
+	131, // 134: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
+	132, // 135: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
+	133, // 136: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
+	134, // 137: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
+	135, // 138: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
+	56,  // 139: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	59,  // 140: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	61,  // 141: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	63,  // 142: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	67,  // 143: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	70,  // 144: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	72,  // 145: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	77,  // 146: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	82,  // 147: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	87,  // 148: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	102, // [102:149] is the sub-list for method output_type
+	55,  // [55:102] is the sub-list for method input_type
+	55,  // [55:55] is the sub-list for extension type_name
+	55,  // [55:55] is the sub-list for extension extendee
+	0,   // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -6980,7 +6996,7 @@ func file_streamhouse_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   102,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
