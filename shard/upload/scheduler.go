@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// initialConnections is the limit at the start, and the number of writers that never wait for each other.
+	// initialConnections is the limit at the start.
 	initialConnections = 2
 	// stallTimeout is the time without a finished upload after which those in flight may be hanging.
 	stallTimeout = 5 * time.Second
@@ -52,9 +52,6 @@ type Request struct {
 //     which object.Monitor.Connections responds to a store that throttles. An upload that fails or hangs sets it to 1.
 //  3. It grows, and never halves, while the shards upload less than catchUpFactor times the records that arrive.
 //
-// At a limit of 1, each writer commits an upload before it starts the next, so slow commits leave gaps for replication. Two
-// writers then do not wait for each other, which would idle the link. More writers would fill the gaps, and so take turns.
-//
 // Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and does
 // not wait for uploads that hang.
 //
@@ -82,7 +79,8 @@ type Scheduler struct {
 
 	// total counts since the start, and atLastUpload is its value when a shard last finished an upload.
 	total, atLastUpload traffic
-	behind              bool // the condition of rule 3, as of that upload
+	// behindUploads counts the consecutive uploads until that one which met the condition of rule 3.
+	behindUploads int
 }
 
 // traffic counts the bytes that the node's leaders have committed and uploaded.
@@ -93,7 +91,6 @@ type ticket struct {
 	Request
 
 	oldest   bool          // whether it is its writer's oldest upload
-	queued   bool          // whether it has had to wait as the oldest
 	admitted chan struct{} // closed when the fields below are set
 	start    time.Time
 	atStart  traffic
@@ -143,7 +140,7 @@ func (s *Scheduler) ObserveCommit(bytes int, took time.Duration) {
 	if !s.commits.add(now, took) {
 		return
 	}
-	needed := s.behind && slices.ContainsFunc(s.waiting, func(t *ticket) bool { return t.Backlog })
+	needed := s.behindLocked() && slices.ContainsFunc(s.waiting, func(t *ticket) bool { return t.Backlog })
 	risePeriods := 0
 	switch {
 	case s.active == 0:
@@ -171,6 +168,9 @@ func (s *Scheduler) Yielding() bool {
 	return s.slowPeriods > 1 && s.slowLocked() || s.reduced && len(s.waiting) > 0
 }
 
+// behindLocked reports whether rule 3 applies. A single upload may only have had bad luck.
+func (s *Scheduler) behindLocked() bool { return s.behindUploads > 1 }
+
 func (s *Scheduler) slowLocked() bool {
 	return s.slowPeriods > 0 && time.Since(s.slowAt) < object.RegrowthInterval
 }
@@ -187,7 +187,6 @@ func (s *Scheduler) await(ctx context.Context, t *ticket) error {
 			s.admitLocked()
 		}
 		admitted := !t.start.IsZero()
-		t.queued = t.oldest
 		s.mu.Unlock()
 		if admitted {
 			return nil
@@ -229,11 +228,7 @@ func (s *Scheduler) admitLocked() {
 func (s *Scheduler) mayStartLocked(t *ticket) bool {
 	stalled := s.active > 0 && time.Since(s.progressAt) >= stallTimeout
 	if t.oldest {
-		return !s.reduced || s.active < s.limit || stalled || t.Awaited != nil && t.Awaited() ||
-			s.active < initialConnections && !slices.ContainsFunc(s.waiting, func(w *ticket) bool { return w.queued })
-	}
-	if s.reduced && s.limit == 1 {
-		return false
+		return !s.reduced || s.active < s.limit || stalled || t.Awaited != nil && t.Awaited()
 	}
 	// Uploads that pile up at a store that hangs would all resume at the same moment.
 	return s.active < s.limit && !stalled
@@ -258,10 +253,10 @@ func (s *Scheduler) finish(t *ticket, limited time.Duration, err error) {
 	}
 	switch {
 	case errors.Is(err, context.Canceled):
-	case err != nil || took > t.interruptedAfter:
-		s.limit, s.behind, s.reduced, s.changedAt = 1, false, true, time.Now()
+	case err != nil || took-limited > t.interruptedAfter:
+		s.limit, s.behindUploads, s.reduced, s.changedAt = 1, 0, true, time.Now()
 	case len(s.waiting) == 0 || limited > took/2: // Another connection would not help.
-	case t.Backlog && s.behind, speed >= fullLinkShare*s.bestSpeed && s.commitsAllowGrowthLocked():
+	case t.Backlog && s.behindLocked(), speed >= fullLinkShare*s.bestSpeed && s.commitsAllowGrowthLocked():
 		s.limit, s.changedAt = s.limit+1, time.Now()
 	}
 }
@@ -285,6 +280,8 @@ func (s *Scheduler) countLocked(t *ticket, took time.Duration) {
 	s.total.uploaded += t.Bytes
 	// The comparison covers the whole upload, and any time before it in which other writers had the connections.
 	committed := s.total.committed - min(t.atStart.committed, s.atLastUpload.committed)
-	s.behind = float64(s.total.uploaded-t.atStart.uploaded) < catchUpFactor*float64(committed)
+	if s.behindUploads++; float64(s.total.uploaded-t.atStart.uploaded) >= catchUpFactor*float64(committed) {
+		s.behindUploads = 0
+	}
 	s.atLastUpload = s.total
 }

@@ -147,14 +147,14 @@ func shareAbove(shares map[int]float64, limit int) (sum float64) {
 	return sum
 }
 
-// The first connections fill the link, so the node opens no others, however many shards it leads.
+// One connection fills the link, so the node uses no second one, however many shards it leads.
 func TestCatchingUpLeavesFullLinkToWrites(t *testing.T) {
-	for shards, connections := range map[int]int{2: 2, 12: 1} {
+	for _, shards := range []int{2, 12} {
 		runModel(t, shards, model{linkRate: 1.5, connectionRate: 10, inflow: 0.1, commitTime: slowAbove(0)}, func(t *testing.T, m *model) {
 			m.unqueued += 70
 			m.run(15 * time.Second)
 			require.True(t, m.s.Yielding())
-			require.Less(t, shareAbove(m.run(10*time.Second), connections), 0.1)
+			require.Less(t, shareAbove(m.run(10*time.Second), 1), 0.1)
 			require.Greater(t, m.rate(10*time.Second), 0.85*m.linkRate)
 			m.inflow = 0
 			m.run(time.Minute)
