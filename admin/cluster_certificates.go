@@ -15,8 +15,8 @@ const (
 	certificateDescription = "its connections to the other nodes fail because of a certificate"
 )
 
-// blameCertificates corrects the cause of the nodes that blame their network while TLS handshakes with them fail. A node
-// measures only that its echoes do not return, and the other ends know why.
+// blameCertificates corrects the cause of the nodes that blame their network while TLS handshakes with them fail. A
+// node measures only that its echoes do not return, and the other ends know why.
 func blameCertificates(nodes []*streamhousev1.NodeStatus) {
 	failsHandshakes := make(map[string]bool)
 	for _, n := range nodes {

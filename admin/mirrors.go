@@ -147,8 +147,8 @@ func (a *Mirrors) VerifyMirror(ctx context.Context, r *streamhousev1.VerifyMirro
 	return a.cfg.Mirrors.Verify(ctx, a.broker.Reader(), r)
 }
 
-// ReserveMirroredNames returns the names that the caller must not create automatically, because a mirror copies them. It
-// ignores those that the caller may not create, so that such a caller causes no request to a source.
+// ReserveMirroredNames returns the names that the caller must not create automatically, because a mirror copies them.
+// It ignores those that the caller may not create, so that such a caller causes no request to a source.
 func (a *Mirrors) ReserveMirroredNames(ctx context.Context, names []string) map[string]bool {
 	return a.cfg.Mirrors.Reserve(ctx, slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return !a.auth.Allows(ctx, access.Create, access.Topic(name))

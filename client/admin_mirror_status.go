@@ -121,7 +121,8 @@ type MirrorNotice struct {
 	// Incomplete means that something which the mirror selects is missing here, does not work here, or could not be
 	// compared. Unless it is lossless, such a notice blocks a planned promotion; see [Promotion].
 	Incomplete bool
-	// Lossless means that a promotion despite this incomplete notice loses no record, offset, schema or restriction of access.
+	// Lossless means that a promotion despite this incomplete notice loses no record, offset, schema or restriction of
+	// access.
 	Lossless bool
 }
 

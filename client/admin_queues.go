@@ -70,8 +70,8 @@ type QueueSummary struct {
 	// DeletedTopics lists the topics that were deleted while the queue consumed them, together with their unsettled records.
 	// A name remains until the queue adds a new topic of that name, or until [QueueChange.RemoveTopics] lists it.
 	DeletedTopics []string
-	// DeadLetters counts the jobs that have dead letters which no redrive has covered. It is nil if the number is unknown, or
-	// if the queue has no dead-letter topic.
+	// DeadLetters counts the jobs that have dead letters which no redrive has covered. It is nil if the number is
+	// unknown, or if the queue has no dead-letter topic.
 	DeadLetters *int64
 }
 
@@ -388,10 +388,11 @@ func (a *Admin) ListUnsettled(ctx context.Context, name string, filter Unsettled
 type RedriveResult struct {
 	// Requeued counts the letters whose jobs will be delivered again.
 	Requeued int64
-	// Skipped counts the letters of other queues, the records that are not letters, what SkipUndeliverable has given up on,
-	// and the waiting letters that do not count as deleted.
+	// Skipped counts the letters of other queues, the records that are not letters, what SkipUndeliverable has given up
+	// on, and the waiting letters that do not count as deleted.
 	Skipped int64
-	// Deleted counts the letters whose jobs were not delivered, because the originals are gone and no copy could take their place.
+	// Deleted counts the letters whose jobs were not delivered, because the originals are gone and no copy could take
+	// their place.
 	Deleted int64
 	// Copied is how many of the requeued jobs were written to their topics again, from the copies in their letters.
 	Copied int64
@@ -418,8 +419,8 @@ type RedriveOptions struct {
 	// Strict makes the redrive fail with the cause if a letter must keep waiting. The letters of a deleted topic then wait
 	// too if they have copies, instead of counting as deleted.
 	Strict bool
-	// AllowIncomplete delivers the copy in a letter that lacks the headers and the timestamp of its job, if the original is
-	// gone. Apache Kafka and release 0.4.0 write such letters.
+	// AllowIncomplete delivers the copy in a letter that lacks the headers and the timestamp of its job, if the
+	// original is gone. Apache Kafka and release 0.4.0 write such letters.
 	AllowIncomplete bool
 }
 

@@ -34,7 +34,8 @@ func newExpectedCluster(configured string) *expectedCluster {
 	return e
 }
 
-// attach returns a context whose RPCs only the nodes of the expected cluster accept. It returns ctx until that is known.
+// attach returns a context whose RPCs only the nodes of the expected cluster accept. It returns ctx until that is
+// known.
 func (e *expectedCluster) attach(ctx context.Context) context.Context {
 	if id := e.id.Load(); id != nil {
 		return metadata.AppendToOutgoingContext(ctx, streamhousev1.ClusterIDHeader, *id)
@@ -70,8 +71,8 @@ func (n *conn) checkRejection(err error) error {
 	return n.foreignError()
 }
 
-// checkResponse returns err, unless the response came from another cluster. That cluster has served the request, but its
-// topics and addresses must not enter the client's cache.
+// checkResponse returns err, unless the response came from another cluster. That cluster has served the request, but
+// its topics and addresses must not enter the client's cache.
 func (n *conn) checkResponse(trailer metadata.MD, err error) error {
 	if n.cluster.learn(trailer) {
 		return n.checkRejection(err)
@@ -80,9 +81,9 @@ func (n *conn) checkResponse(trailer metadata.MD, err error) error {
 	return &Error{Code: codes.Unavailable, Message: n.foreignError().Message}
 }
 
-// leaveForeignNode stops the use of the connection for foreignBackoff, and closes it meanwhile, because a host name or a
-// load balancer may lead to the right cluster next time. It first lets the requests in flight receive their rejections,
-// or their outcome would be unknown.
+// leaveForeignNode stops the use of the connection for foreignBackoff, and closes it meanwhile, because a host name or
+// a load balancer may lead to the right cluster next time. It first lets the requests in flight receive their
+// rejections, or their outcome would be unknown.
 func (n *conn) leaveForeignNode() {
 	now := time.Now()
 	n.mu.Lock()

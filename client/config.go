@@ -30,10 +30,10 @@ type Config struct {
 	// Addrs lists the bootstrap nodes, each as HOST:PORT. The client discovers the other nodes when it produces or
 	// consumes. Until then it uses only these, so an [Admin] can address one particular node. The default is DefaultAddr.
 	Addrs []string
-	// ClusterID is the ID of the cluster to use, which [Admin.ClusterStatus] returns. By default, the client keeps to the first
-	// cluster that responds. It treats a node of any other cluster as unreachable, and logs a warning. A cluster keeps its
-	// ID in a recovery from its bucket. One that is created again has a new ID, so it needs a new Client, or [AnyCluster].
-	// Nodes before version 0.6.0 neither report nor check the ID.
+	// ClusterID is the ID of the cluster to use, which [Admin.ClusterStatus] returns. By default, the client keeps to
+	// the first cluster that responds. It treats a node of any other cluster as unreachable, and logs a warning. A
+	// cluster keeps its ID in a recovery from its bucket. One that is created again has a new ID, so it needs a new
+	// Client, or [AnyCluster]. Nodes before version 0.6.0 neither report nor check the ID.
 	ClusterID string
 	// ClientID is an optional name that identifies the application to operators, at most 249 bytes.
 	ClientID string

@@ -114,8 +114,8 @@ func contextError(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// moreTelling returns the error to report for two failed attempts. earlier may be nil. An attempt that reached the cluster
-// takes precedence, because it may have had an effect. Otherwise the later error does if it has a Reason.
+// moreTelling returns the error to report for two failed attempts. earlier may be nil. An attempt that reached the
+// cluster takes precedence, because it may have had an effect. Otherwise the later error does if it has a Reason.
 func moreTelling(earlier, later error) error {
 	switch {
 	case earlier == nil, notSent(earlier) && !notSent(later):

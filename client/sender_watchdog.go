@@ -42,9 +42,9 @@ func (s *sender) watch(ctx context.Context, node *conn, cancel context.CancelCau
 	}
 }
 
-// warnIfStalled logs why records are waiting, if the shard has stopped acknowledging them. Without a quorum, a node keeps
-// a write instead of failing it, and still serves metadata, so the client's count of failures stays low. fallback is the
-// cause to log if no better one is known.
+// warnIfStalled logs why records are waiting, if the shard has stopped acknowledging them. Without a quorum, a node
+// keeps a write instead of failing it, and still serves metadata, so the client's count of failures stays low. fallback
+// is the cause to log if no better one is known.
 func (s *sender) warnIfStalled(fallback error) {
 	topic, cause := s.findStall()
 	if topic == "" || !s.p.c.mayWarn(&s.p.c.lastStall) {
@@ -56,8 +56,8 @@ func (s *sender) warnIfStalled(fallback error) {
 	s.p.c.cfg.Logger.Warn("records are not being acknowledged; retrying", "topic", topic, "shard", s.shard, "err", cmp.Or(cause, fallback))
 }
 
-// findStall returns a topic whose records have waited for stallWarningAfter while the shard acknowledged none, and their
-// last error, which may be nil. The topic is empty if there is none.
+// findStall returns a topic whose records have waited for stallWarningAfter while the shard acknowledged none, and
+// their last error, which may be nil. The topic is empty if there is none.
 func (s *sender) findStall() (topic string, lastErr error) {
 	s.p.mu.Lock()
 	defer s.p.mu.Unlock()

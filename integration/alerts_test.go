@@ -108,7 +108,8 @@ func TestEveryAlertHasScenario(t *testing.T) {
 		"QueueRecordsSkipped", "QueueDueTimesUnusable")
 	// The timers of fitness are not scaled. fitness_test.yml covers these rules.
 	covered = append(covered, "NodeRelapsing", "CommitsStalled", "LogOutputBlocked")
-	// Neither are those of the link probes. connections_test.yml covers these rules, and the table of sick nodes their faults.
+	// Neither are those of the link probes. connections_test.yml covers these rules, and the table of sick nodes their
+	// faults.
 	covered = append(covered, "ConnectionsRejected", "ConnectionsDropped", "GossipPacketsLost")
 	// The controller avoids an unfit node, so no fault here makes it fail for long. cluster_test.yml covers the rule.
 	covered = append(covered, "ControllerFailing")

@@ -56,8 +56,8 @@ func (c *Controller) planConfirmations(
 	return copying.where(func(t *fsm.Topic) bool { return planned[t.Name] }), changes, nil
 }
 
-// awaitsConfirmation reports whether a node asks for a confirmation for a topic. A node of release 0.5.0 says so only in
-// its error, with this fixed wording.
+// awaitsConfirmation reports whether a node asks for a confirmation for a topic. A node of release 0.5.0 says so only
+// in its error, with this fixed wording.
 func awaitsConfirmation(res *nodev1.GetMirrorErrorsResponse, mirror, topic string) bool {
 	if awaits, reported := res.GetAwaitsConfirmation()[topic]; reported {
 		return awaits

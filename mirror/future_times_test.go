@@ -36,7 +36,9 @@ func TestPromotionFromTheFutureTimesOut(t *testing.T) {
 		f.start("a")
 		f.setEnds("a", 10)
 		change := f.changeAhead("a")
-		change.Change = &metav1.ChangeMirror_BeginPromotion_{BeginPromotion: &metav1.ChangeMirror_BeginPromotion{DeadlineMs: change.GetTimeMs() + 60_000}}
+		change.Change = &metav1.ChangeMirror_BeginPromotion_{
+			BeginPromotion: &metav1.ChangeMirror_BeginPromotion{DeadlineMs: change.GetTimeMs() + 60_000},
+		}
 		require.NoError(t, f.propose(t.Context(), change))
 		f.wait(59 * time.Second)
 		f.requireStates("promoting")

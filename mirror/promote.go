@@ -89,9 +89,9 @@ func storesAcceptance(view *fsm.View) bool {
 	return view.FeatureLevel() >= fsm.FeatureLevelMirrorChanges
 }
 
-// checkGaps rejects a planned promotion before it pauses any writes, if it would lose something and waiting cannot help.
-// It adds all gaps to the notices. What it cannot compare quickly is left to the attempt. Without pending topics, no attempt
-// follows, so every loss counts.
+// checkGaps rejects a planned promotion before it pauses any writes, if it would lose something and waiting cannot
+// help. It adds all gaps to the notices. What it cannot compare quickly is left to the attempt. Without pending topics,
+// no attempt follows, so every loss counts.
 func (c *Controller) checkGaps(ctx context.Context, pending selection, r *streamhousev1.PromoteMirrorRequest, n *source.Notices) error {
 	timeout, final := probeTimeout, len(pending.topics) == 0
 	if final {

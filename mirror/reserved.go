@@ -16,12 +16,12 @@ import (
 // reservedLogInterval limits the warnings about reserved names, because clients keep retrying.
 const reservedLogInterval = time.Minute
 
-// Reserve returns the names that must not be created automatically, because a mirror selects a topic of that name at its
-// source, and never replaces a topic. It creates their copies now, so that a consumer finds them, and a producer gets a
-// rejection that names the mirror.
+// Reserve returns the names that must not be created automatically, because a mirror selects a topic of that name at
+// its source, and never replaces a topic. It creates their copies now, so that a consumer finds them, and a producer
+// gets a rejection that names the mirror.
 //
-// A source that does not respond reserves nothing, or its outage would stop local producers. If it has the name after all,
-// or gains it later, the mirror's checks report the conflict.
+// A source that does not respond reserves nothing, or its outage would stop local producers. If it has the name after
+// all, or gains it later, the mirror's checks report the conflict.
 func (c *Controller) Reserve(ctx context.Context, names []string) map[string]bool {
 	reserved := make(map[string]bool)
 	for _, m := range c.meta.View().Mirrors() {

@@ -69,8 +69,8 @@ func parsePrincipals(in map[string]string) (map[string]string, error) {
 
 var lookaround = regexp.MustCompile(`\(\?<?[!=]`)
 
-// checkPatterns compiles nothing, because the audit log also describes the spec of a request that is denied. It explains
-// the rejection of a pattern that excludes names in the way of Java, which RE2 lacks.
+// checkPatterns compiles nothing, because the audit log also describes the spec of a request that is denied. It
+// explains the rejection of a pattern that excludes names in the way of Java, which RE2 lacks.
 func checkPatterns(field string, patterns []string) error {
 	if err := fsm.CheckPatterns(field, patterns); err != nil {
 		return err

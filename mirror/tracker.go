@@ -104,8 +104,8 @@ func (tr *tracker) addMark(m mark) {
 	tr.pending = slices.Delete(tr.pending, closest, closest+1)
 }
 
-// caughtUpMs returns the latest time that the copy is known to have reached. A time from a clock that was ahead would hide
-// all lag.
+// caughtUpMs returns the latest time that the copy is known to have reached. A time from a clock that was ahead would
+// hide all lag.
 func (tr *tracker) caughtUpMs(t *fsm.Topic) int64 {
 	tr.times.Sweep()
 	return max(tr.times.Correct(struct{}{}, tr.reachedMs), tr.times.Correct(struct{}{}, t.Mirror.GetCaughtUpMs()))

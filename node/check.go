@@ -64,8 +64,8 @@ func (c *checker) checkDataDir() error {
 }
 
 // checkDataFiles returns an error for the first of the node's files that this user cannot read and write. Such files
-// remain after the node was started once as root, or after a restore from a backup. Root can use every file, so it gets a
-// warning about a file whose owner is not that of the data directory.
+// remain after the node was started once as root, or after a restore from a backup. Root can use every file, so it gets
+// a warning about a file whose owner is not that of the data directory.
 func (c *checker) checkDataFiles() error {
 	top, err := os.Stat(c.cfg.DataDir)
 	if err != nil {

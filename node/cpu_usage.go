@@ -33,7 +33,8 @@ func readProcessUsage() vitals.ProcessUsage {
 	return u
 }
 
-// cpuTimes holds the CPU times of the process, and those of the host in seconds. The host's are 0 on any system but Linux.
+// cpuTimes holds the CPU times of the process, and those of the host in seconds. The host's are 0 on any system but
+// Linux.
 type cpuTimes struct {
 	at                 time.Time
 	process            vitals.ProcessUsage

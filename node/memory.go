@@ -10,8 +10,8 @@ import (
 	"github.com/streamhouse/streamhouse/node/config"
 )
 
-// HeapLimit returns how much of a container's memory the Go runtime may use. The rest is for the binary, the kernel's socket
-// buffers and the page cache that a write needs.
+// HeapLimit returns how much of a container's memory the Go runtime may use. The rest is for the binary, the kernel's
+// socket buffers and the page cache that a write needs.
 func HeapLimit(containerBytes int64) int64 { return containerBytes / 10 * 9 }
 
 // warnIfMemoryIsShort warns if the settings allow more memory than the container has. It is no error, because a node

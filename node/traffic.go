@@ -8,7 +8,8 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/vitals"
 )
 
-// listenForNodes and dialNode count the traffic with other nodes, so that the node can tell a full link from a faulty one.
+// listenForNodes and dialNode count the traffic with other nodes, so that the node can tell a full link from a faulty
+// one.
 func (n *Node) listenForNodes(ctx context.Context, addr string) (net.Listener, error) {
 	l, err := n.env.Listen(ctx, addr)
 	if err != nil {

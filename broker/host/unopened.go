@@ -14,8 +14,8 @@ import (
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
-// isFileError reports whether a replica's own files have caused an error. Errors of the metadata group are routine during
-// an election, and the status reports a missing leader by itself.
+// isFileError reports whether a replica's own files have caused an error. Errors of the metadata group are routine
+// during an election, and the status reports a missing leader by itself.
 func isFileError(err error) bool {
 	_, isPathError := errors.AsType[*fs.PathError](err)
 	return isPathError || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) ||

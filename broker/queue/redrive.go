@@ -31,8 +31,8 @@ import (
 // ends, a record that fails again at once would keep it running.
 //
 // A letter whose job cannot be delivered stays locked until the request ends, so that the request reaches the letters behind
-// it. Once only such letters remain, the redrive counts them and succeeds, and a later one tries them again. It fails with the
-// cause instead if the caller has asked for that, or if they are so many that it cannot reach the others.
+// it. Once only such letters remain, the redrive counts them and succeeds, and a later one tries them again. It fails
+// with the cause instead if the caller has asked for that, or if they are so many that it cannot reach the others.
 
 const (
 	// redrivePageLetters and redrivePageTime limit one request.

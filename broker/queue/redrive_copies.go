@@ -30,8 +30,8 @@ func partitionFor(t *fsm.Topic, j *job) int32 {
 var errIncompleteCopy = reason.Invalid("allow_incomplete", "the original is gone, and the letter's copy lacks the headers and the "+
 	"timestamp of the job; to run it without them, redrive with --allow-incomplete")
 
-// lacksHeaders reports whether only an incomplete copy of a job is left, which the caller has not asked for. A header may
-// change what a job does, for example by naming its tenant.
+// lacksHeaders reports whether only an incomplete copy of a job is left, which the caller has not asked for. A header
+// may change what a job does, for example by naming its tenant.
 func (r *redrive) lacksHeaders(j *job) bool { return !j.found && j.Legacy && !r.allowIncomplete }
 
 // checkCopies returns an error if a redrive cannot write to a topic, whoever the caller is.

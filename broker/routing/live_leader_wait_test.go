@@ -44,7 +44,8 @@ func TestConditionsThatEndTheWaitForALeader(t *testing.T) {
 
 		"sick, without a response": {arrange: allStalled, faults: map[string]fitness.Cause{"n1": fitness.Network}, leader: "n2", after: query},
 		"sick, with a response": {
-			arrange: func(f *brokertest.Cluster) { f.Peers["n2"].Stalled = true }, faults: map[string]fitness.Cause{"n1": fitness.Network}, after: election,
+			arrange: func(f *brokertest.Cluster) { f.Peers["n2"].Stalled = true },
+			faults:  map[string]fitness.Cause{"n1": fitness.Network}, after: election,
 		},
 		"sick, but not hanging": {arrange: allStalled, faults: map[string]fitness.Cause{"n1": fitness.DiskSlow}, after: election},
 		"sick like most nodes": {

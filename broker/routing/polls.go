@@ -8,15 +8,15 @@ import (
 	"github.com/streamhouse/streamhouse/shard"
 )
 
-// A long poll ends early by a fifth of the time until its deadline, and by at most maxPollMargin. The margin exceeds the
-// one that the leader takes from a forwarded request, and leaves time to confirm that there are no records.
+// A long poll ends early by a fifth of the time until its deadline, and by at most maxPollMargin. The margin exceeds
+// the one that the leader takes from a forwarded request, and leaves time to confirm that there are no records.
 const (
 	maxPollMargin     = 500 * time.Millisecond
 	pollMarginDivisor = 5
 )
 
-// FitWait shortens the wait of a long poll so that it ends before ctx's deadline. A poll that ran into its deadline could
-// not be told from one whose leader is unresponsive.
+// FitWait shortens the wait of a long poll so that it ends before ctx's deadline. A poll that ran into its deadline
+// could not be told from one whose leader is unresponsive.
 func FitWait(ctx context.Context, wait time.Duration) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {

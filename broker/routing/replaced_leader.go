@@ -18,8 +18,8 @@ const checkValidity = 3 * QueryTimeout
 // shard, and waiting for it has become pointless. The caller must call stop exactly once.
 //
 // An idempotent request is then retried at the new leader. Any other request fails with OUTCOME_UNKNOWN, so it keeps
-// waiting for a healthy former leader, which still reports the outcome. A node that is frozen or cut off cannot announce
-// its fault, so such a request also checks whether the node responds at all.
+// waiting for a healthy former leader, which still reports the outcome. A node that is frozen or cut off cannot
+// announce its fault, so such a request also checks whether the node responds at all.
 func (r *Router) untilReplaced(ctx context.Context, call Call, nodeID string) (_ context.Context, stop func()) {
 	before, target := r.presumedLeader(call.Shard), checkTarget{call.Shard, nodeID}
 	var check *backgroundCheck // Only a slow request needs one.
@@ -84,8 +84,8 @@ type checkState struct {
 	recordedAt      time.Time
 }
 
-// leaderChecks shares checks between requests, so that a thousand slow requests cause no more queries than one. The zero
-// value is ready for use.
+// leaderChecks shares checks between requests, so that a thousand slow requests cause no more queries than one. The
+// zero value is ready for use.
 type leaderChecks struct {
 	mu     sync.Mutex
 	states map[checkTarget]checkState // guarded by mu

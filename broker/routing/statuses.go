@@ -33,7 +33,8 @@ func (r *Router) StatusTimeout(nodeID string) time.Duration {
 func (r *Router) ShardStatuses(ctx context.Context, nodeID string, shards []uint32) map[uint32]*replica.Status {
 	ctx, cancel := context.WithTimeout(ctx, r.StatusTimeout(nodeID)) // It also covers the fallback.
 	defer cancel()
-	res, err := query(ctx, r, nodeID, r.StatusTimeout(nodeID), &nodev1.GetReplicasRequest{Shards: shards}, nodev1.NodeServiceClient.GetReplicas)
+	req := &nodev1.GetReplicasRequest{Shards: shards}
+	res, err := query(ctx, r, nodeID, r.StatusTimeout(nodeID), req, nodev1.NodeServiceClient.GetReplicas)
 	if status.Code(err) == codes.Unimplemented {
 		return r.statusOfEach(ctx, nodeID, shards)
 	}

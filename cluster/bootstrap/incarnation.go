@@ -14,8 +14,8 @@ import (
 )
 
 // Incarnations are ULIDs, and the cluster accepts only a later one than it knows, so that an old data directory cannot
-// come back. A wiped node gets an earlier one if its clock is behind, or was ahead for its previous directory. Such a node
-// has no replicas, so it can safely replace its incarnation.
+// come back. A wiped node gets an earlier one if its clock is behind, or was ahead for its previous directory. Such a
+// node has no replicas, so it can safely replace its incarnation.
 
 // incarnationField distinguishes the rejection of an earlier incarnation from other rejections with the same reason.
 const incarnationField = "incarnation"
@@ -59,8 +59,8 @@ func (f *bootstrapper) resolveRejection(err error) error {
 		}
 		return ErrNewIncarnation
 	}
-	// A leader of an older version rejects the node without naming a field or the registered incarnation. Without node.json,
-	// the next start generates an incarnation from the clock again.
+	// A leader of an older version rejects the node without naming a field or the registered incarnation. Without
+	// node.json, the next start generates an incarnation from the clock again.
 	r, ok := errors.AsType[*fsm.Rejection](err)
 	if ok && r.Reason == reason.WrongNodeState && r.Field == "" && identity.Get().ClusterID == "" && checkNoLogs(identity.dir) == nil {
 		return errors.Join(

@@ -20,8 +20,8 @@ const (
 	leaderlessLogInterval = time.Minute
 )
 
-// Membership is what a node knows about its cluster without a metadata leader. After a restart, the node applies no entry
-// until a leader commits one, so its metadata is only as recent as its last snapshot, and may be empty.
+// Membership is what a node knows about its cluster without a metadata leader. After a restart, the node applies no
+// entry until a leader commits one, so its metadata is only as recent as its last snapshot, and may be empty.
 type Membership struct {
 	ClusterID, ClusterName string
 	// Voters holds the sorted ids of the metadata group's voting replicas. It is empty if the node does not know them yet.
@@ -30,7 +30,8 @@ type Membership struct {
 	Missing []string
 }
 
-// Membership returns the cluster of this node, and the voters of the newest configuration in its log. It does not block.
+// Membership returns the cluster of this node, and the voters of the newest configuration in its log. It does not
+// block.
 func (m *Member) Membership() Membership {
 	id := m.cfg.Identity.Get()
 	out := Membership{ClusterID: id.ClusterID, ClusterName: id.ClusterName}
@@ -79,7 +80,8 @@ func (m Membership) String() string {
 	return text + ", and is missing " + strings.Join(m.Missing, ", ")
 }
 
-// LogLeaderless logs the voters that are missing while the node knows no metadata leader. It returns nil when ctx is done.
+// LogLeaderless logs the voters that are missing while the node knows no metadata leader. It returns nil when ctx is
+// done.
 func (m *Member) LogLeaderless(ctx context.Context) error {
 	var (
 		leaderless bool

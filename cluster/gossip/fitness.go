@@ -12,7 +12,8 @@ import (
 //	| faults | phase | recovers from | relapses | flags | a figure for each sign |
 //	+--------+-------+---------------+----------+-------+------------------------+
 //
-// Version 0.5.0 ends before the sign fitness.SentKiB. Any bytes after the figures belong to later versions and are ignored.
+// Version 0.5.0 ends before the sign fitness.SentKiB. Any bytes after the figures belong to later versions and are
+// ignored.
 const (
 	flagWorried = 1 << 0
 	flagStuck   = 1 << 1

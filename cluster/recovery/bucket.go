@@ -112,8 +112,8 @@ func isUnusable(err error) bool {
 // minBackups is the minimum number of backups that are kept.
 const minBackups = 3
 
-// oldBackups returns the backups that are older than the grace period, except for the newest minBackups. A backup with a
-// time in the future is old if a later one is.
+// oldBackups returns the backups that are older than the grace period, except for the newest minBackups. A backup with
+// a time in the future is old if a later one is.
 func oldBackups(all []backup, grace time.Duration, now time.Time) []backup {
 	n := 0
 	for i, b := range all[:max(len(all)-minBackups, 0)] {

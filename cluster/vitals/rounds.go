@@ -10,10 +10,10 @@ import (
 // echoRounds converts rounds of echoes, which end at any time, into the figures of each tick. There are four cases:
 //
 //   - A round has ended since the last tick. The tick gets its figures.
-//   - The last round took several ticks, and the next one has not ended. The last figures are repeated for as many ticks.
-//     With a long lease, the timeouts of a dead link would otherwise be too rare to confirm a fault.
-//   - As before, but the last round was the first in which all links were slow. Only its worst link is repeated, because a
-//     single echo must not confirm a network fault.
+//   - The last round took several ticks, and the next one has not ended. The last figures are repeated for as many
+//     ticks. With a long lease, the timeouts of a dead link would otherwise be too rare to confirm a fault.
+//   - As before, but the last round was the first in which all links were slow. Only its worst link is repeated,
+//     because a single echo must not confirm a network fault.
 //   - Otherwise, the tick has no measurement.
 type echoRounds struct {
 	fresh      fitness.Figures // of the rounds since the last tick

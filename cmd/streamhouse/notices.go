@@ -12,8 +12,8 @@ import (
 // slowStepAfter is how long a step may take before the user is told what the command is waiting for.
 const slowStepAfter = 5 * time.Second
 
-// noteIfSlow prints a notice unless stop is called within slowStepAfter. It is for steps that need a quorum: a node that
-// lacks one keeps a request until its deadline, so there is no error that the client could report earlier.
+// noteIfSlow prints a notice unless stop is called within slowStepAfter. It is for steps that need a quorum: a node
+// that lacks one keeps a request until its deadline, so there is no error that the client could report earlier.
 func (a *app) noteIfSlow(ctx context.Context, step string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

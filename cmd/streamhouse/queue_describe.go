@@ -173,8 +173,8 @@ drops since the queue added each topic by their cause, together with all other p
 	})
 }
 
-// queueSummaryCells omits the zeros of a queue with unavailable partitions, because those may hold records. Its dead jobs
-// include the stored letters.
+// queueSummaryCells omits the zeros of a queue with unavailable partitions, because those may hold records. Its dead
+// jobs include the stored letters.
 func queueSummaryCells(q client.QueueSummary) []any {
 	const deadCell = 4
 	if q.DeadLetters != nil {

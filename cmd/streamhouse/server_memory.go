@@ -12,8 +12,9 @@ import (
 // memoryLimitInterval is the least time between two readings of the container's memory limit.
 const memoryLimitInterval = 10 * time.Second
 
-// followMemoryLimit derives the runtime's memory limit from the container's, unless the operator has set GOMEMLIMIT. The
-// runtime does that only for the CPUs. A container can be resized, so the limit is read again after garbage collections.
+// followMemoryLimit derives the runtime's memory limit from the container's, unless the operator has set GOMEMLIMIT.
+// The runtime does that only for the CPUs. A container can be resized, so the limit is read again after garbage
+// collections.
 func followMemoryLimit() {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return

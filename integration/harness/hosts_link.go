@@ -6,11 +6,11 @@ import (
 )
 
 // LimitLink limits the rate at which a node's host sends to all others together, including the object store and the
-// clients. Packets wait in a queue for up to maxWait, and are dropped beyond that. Unlike [Narrow], the limit costs almost
-// no CPU, and Heal does not remove it. It may be called again, and while the node runs.
+// clients. Packets wait in a queue for up to maxWait, and are dropped beyond that. Unlike [Narrow], the limit costs
+// almost no CPU, and Heal does not remove it. It may be called again, and while the node runs.
 //
-// The queue is in a router between the host and the bridge, as in a hypervisor or a switch. In a queue on the host itself,
-// the kernel would keep each connection to a few packets, so bulk transfers would hardly delay the others.
+// The queue is in a router between the host and the bridge, as in a hypervisor or a switch. In a queue on the host
+// itself, the kernel would keep each connection to a few packets, so bulk transfers would hardly delay the others.
 func (h *Hosts) LimitLink(n *Node, bitsPerSecond int, maxWait time.Duration) {
 	h.tb.Helper()
 	router := n.ID + "/router"
@@ -32,7 +32,8 @@ func (h *Hosts) insertRouter(n *Node, router string) {
 		for dev in eth0 %[1]s; do echo 1 >conf/$dev/proxy_arp; echo 0 >neigh/$dev/proxy_delay; done
 		ip link set %[1]s up
 		ip route add %[2]s dev %[1]s`, port, n.host()))
-	// The queue drops a segment of 64 KiB as a whole. Cubic is the default of most distributions, but not of all test machines.
+	// The queue drops a segment of 64 KiB as a whole. Cubic is the default of most distributions, but not of all test
+	// machines.
 	h.run(n.ID, fmt.Sprintf("ip link set eth0 gso_max_size 6000; ip route replace %s/28 dev eth0 congctl cubic", h.address(0)))
 	h.ip("neigh", "flush", "dev", h.name)
 	for _, ns := range h.namespaces {

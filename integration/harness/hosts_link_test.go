@@ -19,7 +19,9 @@ func TestLimitLink(t *testing.T) {
 	t.Parallel()
 	const bitsPerSecond, bodyBytes = 4_000_000, 300_000
 	h := newHosts(t)
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}))
 	require.NoError(t, server.Listener.Close())
 	var err error
 	server.Listener, err = new(net.ListenConfig).Listen(t.Context(), "tcp", h.Gateway()+":0")

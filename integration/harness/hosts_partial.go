@@ -1,7 +1,7 @@
 package harness
 
-// DropNewConnections drops the TCP connections that other nodes open to a node, as a full connection-tracking table does.
-// Open connections keep working.
+// DropNewConnections drops the TCP connections that other nodes open to a node, as a full connection-tracking table
+// does. Open connections keep working.
 func (h *Hosts) DropNewConnections(to *Node) error {
 	return h.addRule(to, "!", "-s", h.Gateway(), "-p", "tcp", "--syn", "-j", "DROP")
 }

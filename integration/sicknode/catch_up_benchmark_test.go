@@ -15,7 +15,8 @@ import (
 var catchUpRounds = flag.Int("catch-up-rounds", 3, "number of outages that BenchmarkCatchUp measures for each version")
 
 // BenchmarkCatchUp measures what the uploads cost the writes after an outage of the object store. It alternates between
-// this version and the baseline, in which each shard uploads over one connection. With -short, it only checks that it works.
+// this version and the baseline, in which each shard uploads over one connection. With -short, it only checks that it
+// works.
 func BenchmarkCatchUp(b *testing.B) {
 	rounds, warmUp, outage := *catchUpRounds, 8*time.Second, outageTime
 	if testing.Short() {

@@ -19,8 +19,8 @@ import (
 
 var replayTime = flag.Duration("replay-time", time.Minute, "how long BenchmarkReplays measures each version")
 
-// BenchmarkReplays measures the writes to another topic while consumers fill the link of one leader, in this version and in
-// the baseline, whose leaders never yield.
+// BenchmarkReplays measures the writes to another topic while consumers fill the link of one leader, in this version
+// and in the baseline, whose leaders never yield.
 func BenchmarkReplays(b *testing.B) {
 	for _, load := range []struct {
 		consumers int

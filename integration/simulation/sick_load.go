@@ -21,8 +21,9 @@ const (
 	replayHost = 99
 )
 
-// limitUplinks gives every node the same capacity for all that it sends to the other nodes and to the replaying consumers.
-// A link serves its connections in turn, so their number delays an echo by more than the limit of a healthy link.
+// limitUplinks gives every node the same capacity for all that it sends to the other nodes and to the replaying
+// consumers. A link serves its connections in turn, so their number delays an echo by more than the limit of a healthy
+// link.
 func limitUplinks(c *cluster.Cluster, links map[[2]string]wire.Link, f *Fault) {
 	l := cluster.HealthyLink
 	l.BytesPerSecond, l.Uplink = f.between(640<<10, 900<<10), true
@@ -43,7 +44,8 @@ func (x *sickRun) startReplays(ctx context.Context, clients *clientGroup) error 
 		return fmt.Errorf("create topic %s: %w", hotTopic, err)
 	}
 	err = retry(ctx, func(ctx context.Context) error {
-		_, err := x.witness.Produce(ctx, &streamhousev1.ProduceRequest{Topic: hotTopic, Record: &streamhousev1.Record{Value: make([]byte, hotBytes)}})
+		record := &streamhousev1.Record{Value: make([]byte, hotBytes)}
+		_, err := x.witness.Produce(ctx, &streamhousev1.ProduceRequest{Topic: hotTopic, Record: record})
 		return err
 	})
 	for i := range replayers {

@@ -14,7 +14,8 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// unlimitedBytes is below the value that cgroup v1 shows without a limit, which is the highest multiple of the page size.
+// unlimitedBytes is below the value that cgroup v1 shows without a limit, which is the highest multiple of the page
+// size.
 const unlimitedBytes = 1 << 62
 
 // Reader reads the limits of one process. It looks up the process's cgroup each time, because a running process can be
@@ -70,8 +71,8 @@ func (r *Reader) CPU() (cpu CPU) {
 	return cpu
 }
 
-// throttled returns the time for which a cgroup was stopped. The kernel adds up the time of all CPUs, so its figure can be
-// a multiple of the periods in which the cgroup was throttled.
+// throttled returns the time for which a cgroup was stopped. The kernel adds up the time of all CPUs, so its figure can
+// be a multiple of the periods in which the cgroup was throttled.
 func throttled(stat string, period time.Duration) time.Duration {
 	values := make(map[string]time.Duration)
 	for line := range strings.Lines(stat) {
@@ -82,7 +83,8 @@ func throttled(stat string, period time.Duration) time.Duration {
 	return max(min(sum, values["nr_throttled"]*period), 0)
 }
 
-// MemoryLimit returns the tightest memory limit of the process's cgroup and its ancestors in bytes, or 0 if there is none.
+// MemoryLimit returns the tightest memory limit of the process's cgroup and its ancestors in bytes, or 0 if there is
+// none.
 func (r *Reader) MemoryLimit() (limit int64) {
 	dirs, v2 := r.dirs("memory")
 	files := []string{"memory.limit_in_bytes"}
@@ -99,8 +101,8 @@ func (r *Reader) MemoryLimit() (limit int64) {
 	return limit
 }
 
-// dirs returns the directories of the process's cgroup and of its visible ancestors. A system can mount both versions, and
-// a controller then belongs to v2 only if no hierarchy of v1 has it.
+// dirs returns the directories of the process's cgroup and of its visible ancestors. A system can mount both versions,
+// and a controller then belongs to v2 only if no hierarchy of v1 has it.
 func (r *Reader) dirs(controller string) (dirs []string, v2 bool) {
 	if len(r.mounts) == 0 {
 		return nil, false

@@ -143,7 +143,8 @@ func (p *Port) Admit(c net.Conn) (release func(), ok bool) {
 	return nil, false
 }
 
-// check returns either the function that releases a connection, or the name and a description of the limit that it exceeds.
+// check returns either the function that releases a connection, or the name and a description of the limit that it
+// exceeds.
 func (p *Port) check(c net.Conn) (release func(), limit, problem string) {
 	if files, uses := usesReserve(c, p.spareDescriptors); uses {
 		return nil, limitOpenFiles, openFilesText(files)

@@ -14,8 +14,8 @@ import (
 // Owner returns the id of the user who owns a file.
 func Owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
 
-// ExplainPermission adds the owner of the file to a permission error, if that is not the user of this process. It returns
-// any other error unchanged.
+// ExplainPermission adds the owner of the file to a permission error, if that is not the user of this process. It
+// returns any other error unchanged.
 func ExplainPermission(err error) error { return explainPermission(err, os.Geteuid()) }
 
 func explainPermission(err error, uid int) error {

@@ -3,8 +3,8 @@
 // Programs write a time in whichever form their language makes easy. A number does not name its unit, but the plausible
 // times span less than a factor of 1,000, so at most one unit gives a plausible time.
 //
-// Programs also mark a job without a delay in many ways, such as -1 or an empty value. A value is therefore unusable only
-// if it may ask for a delay.
+// Programs also mark a job without a delay in many ways, such as -1 or an empty value. A value is therefore unusable
+// only if it may ask for a delay.
 package duetime
 
 import (
@@ -35,9 +35,9 @@ const Forms = "an RFC 3339 time with a zone, or the seconds, milliseconds, micro
 var noDelay = []string{"", "null", "nil", "<nil>", "none", "undefined", "false", "now"}
 
 // Parse returns a due time in milliseconds since the Unix epoch, rounded up so that no job runs early. It returns 0 for
-// a value that means no delay, or that is before nowMs although its exact time is unknown. If the value has no plausible
-// reading, ok is false, and ms is what applies if the job must be delivered nevertheless: an integer counts as
-// milliseconds, and anything else as 0.
+// a value that means no delay, or that is before nowMs although its exact time is unknown. If the value has no
+// plausible reading, ok is false, and ms is what applies if the job must be delivered nevertheless: an integer counts
+// as milliseconds, and anything else as 0.
 func Parse(value []byte, nowMs int64) (ms int64, ok bool) {
 	if len(value) > maxBytes {
 		return 0, false

@@ -164,8 +164,8 @@ func (a *Assessor) advanceRecovery(now time.Time, s Sample, peers []Peer, state 
 	a.recovery.update(now, setbacks, peers, state)
 }
 
-// record adds the figures of one tick to the history. A pause of the process lengthens everything that was in flight, and
-// must not be counted a second time as a fault of the disk or the network.
+// record adds the figures of one tick to the history. A pause of the process lengthens everything that was in flight,
+// and must not be counted a second time as a fault of the disk or the network.
 func (a *Assessor) record(f Figures) {
 	paused := f[Pause] >= millis(Tick)
 	if paused { // The pause also stands for a tick that it has swallowed.

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Work delays a healthy node just as a fault would: consumers fill its link, and echoes then wait in the same queue as the
-// records. Yielding does not help, because the work follows the leadership and fills the next node's link.
+// Work delays a healthy node just as a fault would: consumers fill its link, and echoes then wait in the same queue as
+// the records. Yielding does not help, because the work follows the leadership and fills the next node's link.
 //
-// A node does not know the capacity of its link, its disk or its CPUs, so the peers serve as the measure again. Each rule
-// names the kinds of load that can cause its delay. If such a load is heavy, the delay is a fault only if a peer carries at
-// least as much without that delay. Otherwise the node is busy, which is announced but moves nothing.
+// A node does not know the capacity of its link, its disk or its CPUs, so the peers serve as the measure again. Each
+// rule names the kinds of load that can cause its delay. If such a load is heavy, the delay is a fault only if a peer
+// carries at least as much without that delay. Otherwise the node is busy, which is announced but moves nothing.
 //
-// The comparison can err, for example if a peer carries as many bytes for fewer clients. If a node's work has grown just
-// when a peer became slow or stopped being slow, the node therefore assumes that it has inherited that peer's work, and
-// skips the comparison for as long as it is slow. The work thus moves at most once.
+// The comparison can err, for example if a peer carries as many bytes for fewer clients. If a node's work has grown
+// just when a peer became slow or stopped being slow, the node therefore assumes that it has inherited that peer's
+// work, and skips the comparison for as long as it is slow. The work thus moves at most once.
 
 // heavyLoad holds, for each sign that measures work, the least value that can explain a delay. A device that less work
 // saturates is too slow for a leader.
@@ -23,8 +23,8 @@ var heavyLoad = Figures{DiskKiB: 4 << 10, LedKiB: 4 << 10, SentKiB: 512, Receive
 // delays holds the causes that work can imitate.
 const delays Causes = 1<<Starved | 1<<Network | 1<<DiskSlow | 1<<CommitsSlow
 
-// busyStalledAfter replaces StalledAfter for the Raft groups of a busy node. A large entry can take seconds to cross a link
-// that it shares with many consumers.
+// busyStalledAfter replaces StalledAfter for the Raft groups of a busy node. A large entry can take seconds to cross a
+// link that it shares with many consumers.
 const busyStalledAfter = 3 * StalledAfter
 
 // Congested reports whether the node's own work delays everything that it sends, by filling its link or its CPUs.

@@ -18,7 +18,8 @@ import (
 var errWrongCluster = reason.Sentinel(reason.WrongCluster,
 	"this node is not in the cluster that the header "+streamhousev1.ClusterIDHeader+" names; nothing was written")
 
-// clusterCheck keeps out the clients of other clusters, which reach this node if it has taken over an address of theirs.
+// clusterCheck keeps out the clients of other clusters, which reach this node if it has taken over an address of
+// theirs.
 type clusterCheck struct {
 	id   string
 	auth *auth.Authorizer

@@ -30,7 +30,8 @@ func TestIdleLongPollsReturnNothing(t *testing.T) {
 			return err
 		},
 		"Receive": func(ctx context.Context, c *cluster, wait time.Duration) error {
-			_, err := streamhousev1.NewQueueServiceClient(c.conn).Receive(ctx, &streamhousev1.ReceiveRequest{Queue: "q", MaxWaitMs: wait.Milliseconds()})
+			req := &streamhousev1.ReceiveRequest{Queue: "q", MaxWaitMs: wait.Milliseconds()}
+			_, err := streamhousev1.NewQueueServiceClient(c.conn).Receive(ctx, req)
 			return err
 		},
 	}

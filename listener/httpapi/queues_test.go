@@ -57,7 +57,9 @@ func TestQueuesAreListedAndAltered(t *testing.T) {
 	for _, query := range []string{"cursor=" + first.NextCursor, "search=Q"} {
 		list := call[QueueList](f, http.MethodGet, "/queues?"+query, "")
 		list.Queues[0].OldestDueAgeMs = 0
-		require.Equal(t, QueueList{Queues: []QueueSummary{{Name: "q", Topics: []string{"t"}, Counts: QueueCounts{Ready: 1}, DeadLetterTopic: "letters", DeadLetters: new(int64(0))}}}, list)
+		require.Equal(t, QueueList{Queues: []QueueSummary{{
+			Name: "q", Topics: []string{"t"}, Counts: QueueCounts{Ready: 1}, DeadLetterTopic: "letters", DeadLetters: new(int64(0)),
+		}}}, list)
 	}
 
 	call[noContent](f, http.MethodPatch, "/queues/q", f.marshal(QueueChange{

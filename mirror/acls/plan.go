@@ -211,8 +211,8 @@ func (p *plan) compare(state *access.State, m *fsm.Mirror, obsolete []access.ACL
 	}
 }
 
-// gapNoter returns the function that reports a missing change. Only a restriction is lost without it, because a user who
-// lacks a permission gets an error, and an operator can then grant it.
+// gapNoter returns the function that reports a missing change. Only a restriction is lost without it, because a user
+// who lacks a permission gets an error, and an operator can then grant it.
 func (p *plan) gapNoter(restricts bool) func(kind, name, format string, args ...any) {
 	if restricts {
 		return p.notices.Missingf

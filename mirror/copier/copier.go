@@ -126,8 +126,8 @@ func (c *Copier) Report() (problems []Problem) {
 	return firstOfEachTopic(problems)
 }
 
-// firstOfEachTopic keeps one of the adjacent problems of a topic. It prefers one that awaits a confirmation, because that
-// can be given only for a topic whose status asks for it.
+// firstOfEachTopic keeps one of the adjacent problems of a topic. It prefers one that awaits a confirmation, because
+// that can be given only for a topic whose status asks for it.
 func firstOfEachTopic(problems []Problem) (kept []Problem) {
 	for _, p := range problems {
 		switch last := len(kept) - 1; {

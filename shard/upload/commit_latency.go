@@ -7,8 +7,8 @@ const (
 	latencyPeriod = time.Second
 	// A commit is slow if it takes more than twice the usual time plus latencyMargin.
 	latencyMargin = 10 * time.Millisecond
-	// The usual time follows the mean of about the last usualPeriods periods. While uploads may be what raises it, it takes
-	// usualPeriodsWithUploads to rise.
+	// The usual time follows the mean of about the last usualPeriods periods. While uploads may be what raises it, it
+	// takes usualPeriodsWithUploads to rise.
 	usualPeriods, usualPeriodsWithUploads = 10, 600
 )
 
@@ -19,7 +19,8 @@ const (
 type commitLatency struct {
 	usual      time.Duration // 0 until the first period has ended
 	lastCommit time.Time
-	// elapsed and slow are the length of the current period, and the part of it with slow commits. mean is its mean latency.
+	// elapsed and slow are the length of the current period, and the part of it with slow commits. mean is its mean
+	// latency.
 	elapsed, slow time.Duration
 	mean          float64
 }
@@ -40,8 +41,8 @@ func (c *commitLatency) add(now time.Time, took time.Duration) bool {
 	return c.elapsed >= latencyPeriod
 }
 
-// endPeriod reports whether commits were slow for most of the period. risePeriods is the number of periods that the usual
-// time takes to rise, or 0 if it must not.
+// endPeriod reports whether commits were slow for most of the period. risePeriods is the number of periods that the
+// usual time takes to rise, or 0 if it must not.
 func (c *commitLatency) endPeriod(risePeriods int) (slow bool) {
 	switch change := time.Duration(c.mean) - c.usual; {
 	case c.usual == 0:

@@ -107,8 +107,8 @@ func newAzureTokens(o options) (*azureTokens, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A chain reads the certificate once, and the federated token every ten minutes. It skips a malformed certificate, which
-	// would make the node switch to another identity.
+	// A chain reads the certificate once, and the federated token every ten minutes. It skips a malformed certificate,
+	// which would make the node switch to another identity.
 	reload := func() {
 		sum, complete := a.files.digest()
 		if sum == loaded || !complete {

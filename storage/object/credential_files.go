@@ -7,11 +7,12 @@ import (
 	"time"
 )
 
-// changeWindow is how long after a change of the credential files a rejection may still be one of the previous credentials.
+// changeWindow is how long after a change of the credential files a rejection may still be one of the previous
+// credentials.
 const changeWindow = time.Minute
 
-// credentialFiles detects changes of the files from which credentials come. It compares contents, because Kubernetes swaps
-// symbolic links, and a modification time depends on a clock. It is safe for concurrent use.
+// credentialFiles detects changes of the files from which credentials come. It compares contents, because Kubernetes
+// swaps symbolic links, and a modification time depends on a clock. It is safe for concurrent use.
 type credentialFiles struct {
 	paths []string
 

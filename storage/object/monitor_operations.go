@@ -27,8 +27,8 @@ func (h operationHealth) fail(op string, now time.Time, err error) {
 	h[op] = f
 }
 
-// succeed ends the failures of one kind of request. If they had lasted, the outage was probably a general one, so the others
-// end too. They would otherwise last until the next request of their kind.
+// succeed ends the failures of one kind of request. If they had lasted, the outage was probably a general one, so the
+// others end too. They would otherwise last until the next request of their kind.
 func (h operationHealth) succeed(op string) {
 	if f := h[op]; f.last.Sub(f.first) >= unavailableAfter && slices.Contains(clientOperations, op) {
 		for _, other := range clientOperations {
@@ -41,7 +41,8 @@ func (h operationHealth) succeed(op string) {
 	delete(h, op)
 }
 
-// oldest returns the longest-lasting failures of a request on which clients depend. It ignores those that nobody retries.
+// oldest returns the longest-lasting failures of a request on which clients depend. It ignores those that nobody
+// retries.
 func (h operationHealth) oldest(now time.Time) (oldest failures, ok bool) {
 	for _, op := range clientOperations {
 		if f, failed := h[op]; failed && now.Sub(f.last) <= 3*uploadFailureTTL && (!ok || f.first.Before(oldest.first)) {

@@ -18,8 +18,8 @@ const (
 	rateCredit = 100 * time.Millisecond
 )
 
-// RateLimit limits the total rate at which uploads send their bodies, including retries. It applies where the bytes leave
-// the process, because the clients also read a body for its checksums. It is safe for concurrent use.
+// RateLimit limits the total rate at which uploads send their bodies, including retries. It applies where the bytes
+// leave the process, because the clients also read a body for its checksums. It is safe for concurrent use.
 type RateLimit struct {
 	bytesPerSecond int64
 
@@ -30,7 +30,8 @@ type RateLimit struct {
 // NewRateLimit returns a limit of bytesPerSecond, which must be positive.
 func NewRateLimit(bytesPerSecond int64) *RateLimit { return &RateLimit{bytesPerSecond: bytesPerSecond} }
 
-// Apply returns a context whose uploads are subject to the limit, and a function that returns how long they have waited.
+// Apply returns a context whose uploads are subject to the limit, and a function that returns how long they have
+// waited.
 func (l *RateLimit) Apply(ctx context.Context) (limited context.Context, waited func() time.Duration) {
 	u := &limitedUpload{limit: l}
 	limited = context.WithValue(ctx, limitedUploadKey{}, u)

@@ -19,8 +19,8 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// Uploads share the rate, send without long pauses, and do not count their waits as the store's latency. An upload outside
-// the limit, such as a metadata backup, passes them.
+// Uploads share the rate, send without long pauses, and do not count their waits as the store's latency. An upload
+// outside the limit, such as a metadata backup, passes them.
 func TestRateLimit(t *testing.T) {
 	const uploads, rate, sizeBytes = 4, 10_000, 100_000
 	directory, _ := newDirectory(t)

@@ -40,8 +40,8 @@ func loadAWSChain(ctx context.Context, opts []func(*config.LoadOptions) error) (
 	return c, cfg, err
 }
 
-// current returns the chain for the present files. If they are malformed or have lost their credentials, as while they are
-// being rewritten, it returns the previous chain. The node would otherwise switch to the role of its machine.
+// current returns the chain for the present files. If they are malformed or have lost their credentials, as while they
+// are being rewritten, it returns the previous chain. The node would otherwise switch to the role of its machine.
 func (c *awsChain) current(ctx context.Context) aws.CredentialsProvider {
 	if sum, _ := c.files.digest(); sum != c.loaded {
 		cfg, err := config.LoadDefaultConfig(ctx, c.options...)
