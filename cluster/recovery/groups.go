@@ -5,10 +5,12 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -22,6 +24,9 @@ type GroupBackups struct {
 
 	// prunedShards is the number of retired shards when none of them was last found to have a backup.
 	prunedShards atomic.Int64
+
+	mu        sync.Mutex
+	writtenAt storedtime.Corrector[string] // guarded by mu; by name
 }
 
 // Save writes a backup of a shard's consumer groups as of a log index.
@@ -82,8 +87,18 @@ func (g *GroupBackups) pruneRetired(ctx context.Context, view *fsm.View) error {
 	if len(left) == 0 {
 		g.prunedShards.Store(int64(len(retired)))
 	}
-	// A time in the future also counts as old, because no later backup of a retired shard will show its age.
-	return removeBackups(ctx, g.Bucket, slices.DeleteFunc(left, func(b backup) bool { return time.Since(b.ModTime).Abs() <= g.Grace }))
+	return removeBackups(ctx, g.Bucket, g.pastGrace(left))
+}
+
+// pastGrace returns the backups that are older than Grace. No later backup of a retired shard will show their age, so
+// one that is dated in the future ages from now on.
+func (g *GroupBackups) pastGrace(backups []backup) []backup {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	defer g.writtenAt.Sweep()
+	return slices.DeleteFunc(backups, func(b backup) bool {
+		return time.Since(time.UnixMilli(g.writtenAt.Correct(b.Name, b.ModTime.UnixMilli()))) <= g.Grace
+	})
 }
 
 // allRestored reports whether every shard with slots has a backup in the current recovery epoch. A shard that has given
