@@ -18,13 +18,14 @@ type credentialFiles struct {
 
 	mu        sync.Mutex
 	seen      [sha256.Size]byte
+	complete  bool // of seen
 	changedAt time.Time
 }
 
 // watchCredentialFiles ignores empty paths. The files need not exist.
 func watchCredentialFiles(paths ...string) *credentialFiles {
 	f := &credentialFiles{paths: paths}
-	f.seen, _ = f.digest()
+	f.seen, f.complete = f.digest()
 	return f
 }
 
@@ -42,11 +43,11 @@ func (f *credentialFiles) digest() (sum [sha256.Size]byte, complete bool) {
 
 // changedRecently reports whether a call within changeWindow, including this one, has found a change.
 func (f *credentialFiles) changedRecently() bool {
-	sum, _ := f.digest()
+	sum, complete := f.digest()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if sum != f.seen {
-		f.seen, f.changedAt = sum, time.Now()
+	if sum != f.seen && (complete || !f.complete) { // A file that has vanished during a rotation replaces nothing.
+		f.seen, f.complete, f.changedAt = sum, complete, time.Now()
 	}
 	return time.Since(f.changedAt) < changeWindow
 }

@@ -183,7 +183,7 @@ func (m *Monitor) endOutageLocked(now time.Time) {
 
 // startUpload records the start of an upload of records, and returns a function that records its outcome.
 func (m *Monitor) startUpload(ctx context.Context, sizeBytes int64) (end func(error)) {
-	started := time.Now()
+	started, waitedBefore := time.Now(), rateLimitWait(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.uploads.start(started)
@@ -191,7 +191,8 @@ func (m *Monitor) startUpload(ctx context.Context, sizeBytes int64) (end func(er
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.uploads.inFlight--; !isCanceled(ctx) {
-			m.uploads.record(started, time.Now(), sizeBytes, idleError(ctx, err))
+			limited := rateLimitWait(ctx) - waitedBefore // The operator's limit is no delay of the store.
+			m.uploads.record(started.Add(limited), time.Now(), sizeBytes, idleError(ctx, err))
 		}
 	}
 }
@@ -207,10 +208,10 @@ func (b *monitoredBucket) Put(ctx context.Context, name string, body io.ReadSeek
 	if strings.HasSuffix(name, segmentSuffix) {
 		end = b.m.startUpload(ctx, sizeBytes)
 	}
-	start := time.Now()
+	start, waitedBefore := time.Now(), rateLimitWait(ctx)
 	err := b.Bucket.Put(ctx, name, body, sizeBytes)
 	end(err)
-	latency := time.Since(start)
+	latency := time.Since(start) - (rateLimitWait(ctx) - waitedBefore)
 	if sizeBytes > smallUploadBytes { // Its size may be what took the time.
 		latency = min(latency, promptResponse)
 	}
