@@ -46,11 +46,15 @@ func (c *Controller) copyIfAtSource(ctx context.Context, m *fsm.Mirror, names []
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	client, err := c.cfg.Sources.Get(m)
-	if err != nil {
-		return nil
+	var listing *source.Metadata
+	if err == nil {
+		listing, err = client.Metadata(ctx, names...)
 	}
-	listing, err := client.Metadata(ctx, names...)
 	if err != nil {
+		if c.mayLogReserved() {
+			c.log.WarnContext(ctx, "failed to query a mirror's source for a topic that a client creates automatically; creating it here",
+				"mirror", m.Name, "topic", names[0], "error", err)
+		}
 		return nil
 	}
 	maps.DeleteFunc(listing.Topics, func(_ string, theirs source.Topic) bool {
@@ -64,14 +68,18 @@ func (c *Controller) copyIfAtSource(ctx context.Context, m *fsm.Mirror, names []
 }
 
 func (c *Controller) logReserved(ctx context.Context, m *fsm.Mirror, name string) {
-	c.mu.Lock()
-	due := time.Since(c.reservedLoggedAt) >= reservedLogInterval
-	if due {
-		c.reservedLoggedAt = time.Now()
-	}
-	c.mu.Unlock()
-	if due {
+	if c.mayLogReserved() {
 		c.log.WarnContext(ctx, "rejected the automatic creation of a topic that a mirror has yet to copy; resume the mirror or exclude the topic",
 			"mirror", m.Name, "topic", name)
 	}
+}
+
+func (c *Controller) mayLogReserved() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.reservedLoggedAt) < reservedLogInterval {
+		return false
+	}
+	c.reservedLoggedAt = time.Now()
+	return true
 }
