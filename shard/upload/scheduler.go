@@ -15,7 +15,8 @@ import (
 const (
 	// initialConnections is the limit at the start.
 	initialConnections = 2
-	// stallTimeout is the time without a finished upload after which those in flight may be hanging.
+	// stallTimeout is the least time without a finished upload after which those in flight may be hanging. It is longer
+	// if uploads take that long anyway.
 	stallTimeout = 5 * time.Second
 	// stallFactor is how much longer than its predecessor an upload must take to count as interrupted by an outage.
 	stallFactor = 4
@@ -52,8 +53,8 @@ type Request struct {
 //     which object.Monitor.Connections responds to a store that throttles. An upload that fails or hangs sets it to 1.
 //  3. It grows, and never halves, while the shards upload less than catchUpFactor times the records that arrive.
 //
-// Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and does
-// not wait for uploads that hang.
+// Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and
+// does not wait for uploads that hang.
 //
 // A rate that follows the commits was rejected. It needs the capacity of the link, which TCP finds by itself,
 // and it would stop the uploads whenever something else slows down the commits.
@@ -98,7 +99,8 @@ type ticket struct {
 	interruptedAfter time.Duration
 }
 
-// NewScheduler returns a scheduler whose uploads send at most bytesPerSecond together, unless that is 0. reg may be nil.
+// NewScheduler returns a scheduler whose uploads send at most bytesPerSecond together, unless that is 0. reg may be
+// nil.
 func NewScheduler(bytesPerSecond int64, reg prometheus.Registerer) *Scheduler {
 	s := &Scheduler{limit: initialConnections}
 	if bytesPerSecond > 0 {
@@ -215,7 +217,7 @@ func (s *Scheduler) admitLocked() {
 			if t.oldest != oldest || !s.mayStartLocked(t) {
 				return false
 			}
-			t.start, t.atStart, t.interruptedAfter = time.Now(), s.total, max(stallTimeout, stallFactor*s.lastTook)
+			t.start, t.atStart, t.interruptedAfter = time.Now(), s.total, max(stallTimeout, stallFactor*s.expectedLocked(t.Bytes))
 			if s.active++; s.active == 1 {
 				s.progressAt = t.start
 			}
@@ -225,8 +227,16 @@ func (s *Scheduler) admitLocked() {
 	}
 }
 
+// expectedLocked returns how long a healthy upload may take. The previous one may have been much smaller.
+func (s *Scheduler) expectedLocked(bytes int64) time.Duration {
+	if s.bestSpeed == 0 {
+		return s.lastTook
+	}
+	return max(s.lastTook, time.Duration(float64(bytes)/s.bestSpeed*float64(time.Second)))
+}
+
 func (s *Scheduler) mayStartLocked(t *ticket) bool {
-	stalled := s.active > 0 && time.Since(s.progressAt) >= stallTimeout
+	stalled := s.active > 0 && time.Since(s.progressAt) >= max(stallTimeout, 2*s.lastTook)
 	if t.oldest {
 		return !s.reduced || s.active < s.limit || stalled || t.Awaited != nil && t.Awaited()
 	}

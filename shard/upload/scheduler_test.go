@@ -291,3 +291,20 @@ func TestTimeoutAppliesOnlyWithoutRateLimit(t *testing.T) {
 		}))
 	}
 }
+
+func TestLargeUploadAfterASmallOneIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const bytesPerSecond = 10 << 20
+		s := NewScheduler(0, nil)
+		for _, bytes := range []int64{1 << 20, 64 << 20} {
+			require.NoError(t, s.Put(t.Context(), Request{Bytes: bytes}, func(ctx context.Context) error {
+				return pause.For(ctx, time.Duration(bytes)*time.Second/bytesPerSecond)
+			}))
+		}
+		require.Equal(t, initialConnections, s.limit)
+
+		s.active, s.limit, s.reduced = 1, 1, true
+		require.NoError(t, pause.For(t.Context(), s.lastTook))
+		require.False(t, s.mayStartLocked(&ticket{oldest: true}), "an upload that takes as long as the last one is not hanging")
+	})
+}
