@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -74,6 +75,8 @@ type Scheduler struct {
 	commits     commitLatency
 	slowPeriods int // the consecutive periods of slow commits until slowAt
 	slowAt      time.Time
+	// slowestCommit is the longest commit since an upload last succeeded.
+	slowestCommit time.Duration
 	// reduced means that rule 2 applies. changedAt is when an upload last changed the limit.
 	reduced   bool
 	changedAt time.Time
@@ -127,7 +130,25 @@ func (s *Scheduler) Put(ctx context.Context, r Request, put func(context.Context
 		ctx, cancel = context.WithTimeout(ctx, r.Timeout)
 		defer cancel()
 	}
-	return put(ctx)
+	start := time.Now()
+	if err = put(ctx); err == nil && s != nil {
+		_ = pause.For(ctx, s.gap(r, time.Since(start))) // The upload has succeeded even if ctx ends.
+	}
+	return err
+}
+
+// gap returns how long the last connection stays idle after an upload that took the given time. A connection that never
+// pauses keeps the link's queue full and its own congestion window large, so the bursts of replication fall further and
+// further behind. A link of twice the normal traffic clears a delay in about half its length.
+func (s *Scheduler) gap(r Request, took time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	slowest := s.slowestCommit
+	s.slowestCommit = 0
+	if s.limit > 1 || !s.slowLocked() || r.Awaited != nil && r.Awaited() {
+		return 0
+	}
+	return min(slowest/2, took)
 }
 
 // ObserveCommit records that a shard leader has committed an entry of the given size.
@@ -138,6 +159,7 @@ func (s *Scheduler) ObserveCommit(bytes int, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total.committed += int64(bytes)
+	s.slowestCommit = max(s.slowestCommit, took)
 	now := time.Now()
 	if !s.commits.add(now, took) {
 		return

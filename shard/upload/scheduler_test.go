@@ -308,3 +308,31 @@ func TestLargeUploadAfterASmallOneIsNoOutage(t *testing.T) {
 		require.False(t, s.mayStartLocked(&ticket{oldest: true}), "an upload that takes as long as the last one is not hanging")
 	})
 }
+
+func TestLastConnectionPausesWhileCommitsAreSlow(t *testing.T) {
+	const took = time.Second
+	for name, c := range map[string]struct {
+		limit       int
+		commit, gap time.Duration
+		awaited     bool
+	}{
+		"usual commits":       {limit: 1, commit: usualCommit},
+		"slow commits":        {limit: 1, commit: 600 * time.Millisecond, gap: 300 * time.Millisecond},
+		"very slow commits":   {limit: 1, commit: time.Minute, gap: took},
+		"several connections": {limit: 4, commit: 600 * time.Millisecond},
+		"a client that waits": {limit: 1, commit: 600 * time.Millisecond, awaited: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := NewScheduler(0, nil)
+			s.ObserveCommit(1, usualCommit)
+			s.limit = c.limit
+			start := time.Now()
+			require.NoError(t, s.Put(t.Context(), Request{Bytes: 1, Awaited: func() bool { return c.awaited }}, func(ctx context.Context) error {
+				err := pause.For(ctx, took)
+				s.ObserveCommit(1, c.commit)
+				return err
+			}))
+			require.Equal(t, took+c.gap, time.Since(start), name)
+		})
+	}
+}

@@ -7,25 +7,23 @@ import (
 	"time"
 )
 
-// changeWindow is how long after a change of the credential files a rejection may still be one of the previous
-// credentials.
+// changeWindow is how long after a change of the credential files a rejection may still be one of the previous credentials.
 const changeWindow = time.Minute
 
-// credentialFiles detects changes of the files from which credentials come. It compares contents, because Kubernetes
-// swaps symbolic links, and a modification time depends on a clock. It is safe for concurrent use.
+// credentialFiles detects changes of the files from which credentials come. It compares contents, because Kubernetes swaps
+// symbolic links, and a modification time depends on a clock. It is safe for concurrent use.
 type credentialFiles struct {
 	paths []string
 
 	mu        sync.Mutex
 	seen      [sha256.Size]byte
-	complete  bool // of seen
 	changedAt time.Time
 }
 
 // watchCredentialFiles ignores empty paths. The files need not exist.
 func watchCredentialFiles(paths ...string) *credentialFiles {
 	f := &credentialFiles{paths: paths}
-	f.seen, f.complete = f.digest()
+	f.seen, _ = f.digest()
 	return f
 }
 
@@ -43,11 +41,11 @@ func (f *credentialFiles) digest() (sum [sha256.Size]byte, complete bool) {
 
 // changedRecently reports whether a call within changeWindow, including this one, has found a change.
 func (f *credentialFiles) changedRecently() bool {
-	sum, complete := f.digest()
+	sum, _ := f.digest()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if sum != f.seen && (complete || !f.complete) { // A file that has vanished during a rotation replaces nothing.
-		f.seen, f.complete, f.changedAt = sum, complete, time.Now()
+	if sum != f.seen {
+		f.seen, f.changedAt = sum, time.Now()
 	}
 	return time.Since(f.changedAt) < changeWindow
 }
