@@ -7,13 +7,16 @@ import (
 	"time"
 )
 
-// changeWindow is how long after a change of the credential files a rejection may still be one of the previous credentials.
+// changeWindow is how long after a change of the credential files a rejection may still be one of the previous
+// credentials.
 const changeWindow = time.Minute
 
-// credentialFiles detects changes of the files from which credentials come. It compares contents, because Kubernetes swaps
-// symbolic links, and a modification time depends on a clock. It is safe for concurrent use.
+// credentialFiles detects changes of the files from which credentials come. It compares contents, because Kubernetes
+// swaps symbolic links, and a modification time depends on a clock. It is safe for concurrent use.
 type credentialFiles struct {
 	paths []string
+	// required is set if all files existed at the start.
+	required bool
 
 	mu        sync.Mutex
 	seen      [sha256.Size]byte
@@ -23,7 +26,7 @@ type credentialFiles struct {
 // watchCredentialFiles ignores empty paths. The files need not exist.
 func watchCredentialFiles(paths ...string) *credentialFiles {
 	f := &credentialFiles{paths: paths}
-	f.seen, _ = f.digest()
+	f.seen, f.required = f.digest()
 	return f
 }
 
@@ -48,4 +51,10 @@ func (f *credentialFiles) changedRecently() bool {
 		f.seen, f.changedAt = sum, time.Now()
 	}
 	return time.Since(f.changedAt) < changeWindow
+}
+
+// incomplete reports whether a file that existed at the start is missing or empty, as it can be during a rotation.
+func (f *credentialFiles) incomplete() bool {
+	_, complete := f.digest()
+	return f.required && !complete
 }

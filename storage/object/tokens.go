@@ -119,7 +119,9 @@ func (s *tokenSource[T]) discardIfReplaced() bool {
 	if s.files == nil || !s.files.changedRecently() {
 		return false
 	}
-	s.discard()
+	if !s.files.incomplete() { // The rejection may have another cause, and nothing could replace the credentials yet.
+		s.discard()
+	}
 	return true
 }
 
