@@ -39,7 +39,9 @@ function limitsOf(node: Node): string[] {
   const f = fitnessOf(node);
   const limits = cordoned ? [`${id} is cordoned, so leaders are kept off it.`] : [];
   if (node.busy) {
-    limits.push(`${id} is busy: ${node.busy}.${node.busiest_topic ? ` Its busiest topic is ${node.busiest_topic}.` : ""}`);
+    limits.push(
+      `${id} is busy: ${node.busy}.${node.busiest_topic ? ` Its busiest topic is ${node.busiest_topic}.` : ""}`,
+    );
   }
   if (f.state === "waiting" || f.state === "on_trial") {
     const receives = f.state === "waiting" || cordoned ? "no leaderships yet" : "one leadership at a time";
