@@ -62,11 +62,13 @@ func TestStatusWithoutLeaderNamesTheVotersInTheLog(t *testing.T) {
 }
 
 func TestStatusNamesTheBusiestTopicOnlyToThoseWhoMayDescribeIt(t *testing.T) {
-	withQueues(t, func(t *testing.T, f *queueFixture) {
+	withQueues(t, func(t *testing.T, f *queueFixture) { //nolint:thelper // It is the test itself.
 		f.enforceFor("u", "cluster kafka-cluster describe", "topic jobs describe")
 		user := auth.WithCall(t.Context(), auth.ForwardedCaller("u", "127.0.0.1"), "test")
 		for topic, want := range map[string]string{"jobs": "jobs", "secret": ""} {
-			f.cfg.Report = func(context.Context) *routing.NodeReport { return &routing.NodeReport{Busy: "it is", BusiestTopic: topic} }
+			f.cfg.Report = func(context.Context) *routing.NodeReport {
+				return &routing.NodeReport{Busy: "it is", BusiestTopic: topic}
+			}
 			s, err := f.GetClusterStatus(user, nil)
 			require.NoError(t, err)
 			require.Equal(t, "it is", s.GetNodes()[0].GetReport().GetBusy())

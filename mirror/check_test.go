@@ -38,10 +38,10 @@ func (f *fixture) promoteIncomplete() {
 	synctest.Wait()
 }
 
-func (f *fixture) requirePromotionRejected(gap string, topics ...string) {
+func (f *fixture) requirePromotionRejected(gap string) {
 	f.t.Helper()
 	for _, dryRun := range []bool{true, false} {
-		_, err := f.Promote(f.t.Context(), &streamhousev1.PromoteMirrorRequest{Name: "old", Topics: topics, DryRun: dryRun})
+		_, err := f.Promote(f.t.Context(), &streamhousev1.PromoteMirrorRequest{Name: "old", DryRun: dryRun})
 		brokertest.RequireReason(f.t, reason.WrongMirrorState, err)
 		require.Regexp(f.t, "--accept-incomplete: .*"+gap, err.Error())
 	}

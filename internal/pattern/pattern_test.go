@@ -11,7 +11,8 @@ import (
 
 func TestOnlyExpansionIsLimited(t *testing.T) {
 	for _, patterns := range [][]string{
-		nil, {"", "(", `orders\.[a-z]{1,249}`, `\pL+`},
+		nil,
+		{"", "(", `orders\.[a-z]{1,249}`, `\pL+`},
 		slices.Repeat([]string{strings.Repeat("a.*|", 256)}, 1000),
 		{"(?i)" + strings.Repeat("eu-orders-[a-z]+|", 3000)},
 	} {

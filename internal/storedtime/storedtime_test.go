@@ -18,14 +18,14 @@ func TestFutureTimeBecomesThatOfTheFirstSight(t *testing.T) {
 		require.Equal(t, startMs, c.Correct("kept", aheadMs))
 		require.Equal(t, startMs, c.Correct("forgotten", aheadMs))
 
-		time.Sleep(time.Hour)
+		<-time.After(time.Hour)
 		c.Sweep()
 		require.Equal(t, startMs, c.Correct("kept", aheadMs))
 		require.Equal(t, time.Now().UnixMilli(), c.Correct("kept", aheadMs+1), "the event has recurred")
 		c.Sweep()
 		require.Equal(t, time.Now().UnixMilli(), c.Correct("forgotten", aheadMs))
 
-		time.Sleep(2 * time.Hour)
+		<-time.After(2 * time.Hour)
 		require.Equal(t, startMs, c.Correct("kept", aheadMs), "the correction outlasts the stored time")
 	})
 }

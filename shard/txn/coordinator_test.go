@@ -243,7 +243,7 @@ func TestIDUsedInTheFutureExpires(t *testing.T) {
 	withLeader(t, func(l *testLeader) {
 		generated := command(OpInit, NoProducer)
 		generated.ID, generated.NewProducerID = GenerateID("g"), 101
-		l.memoryLog.Read(func(r *Registry) { r.Apply(time.Now().AddDate(1, 0, 0).UnixMilli(), &generated, nil) })
+		l.Read(func(r *Registry) { r.Apply(time.Now().AddDate(1, 0, 0).UnixMilli(), &generated, nil) })
 		for _, step := range []struct {
 			idle time.Duration
 			left int

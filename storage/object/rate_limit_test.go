@@ -40,8 +40,9 @@ func TestRateLimit(t *testing.T) {
 				for i := range uploads {
 					wg.Go(func() {
 						ctx, waited := limit.Apply(t.Context())
-						assert.NoError(t, b.Put(ctx, strings.Repeat("o", i+1), bytes.NewReader(make([]byte, sizeBytes)), sizeBytes))
+						err := b.Put(ctx, strings.Repeat("o", i+1), bytes.NewReader(make([]byte, sizeBytes)), sizeBytes)
 						assert.Equal(t, time.Since(start), waited())
+						assert.NoError(t, err)
 					})
 				}
 				synctest.Wait()
