@@ -51,7 +51,7 @@ DEV_ARGS     ?=
 # Restricts make bench-compare to some parts, separated by |: Everyday, Sustained, Failover, JetStream, Kafka, Alone,
 # Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
-# Those of make bench-sick-node are Recovery, Throughput, Stability and Saturation.
+# Those of make bench-sick-node are Recovery, Throughput, Stability, Replays and Saturation.
 PART         ?=
 # A regular expression that selects rows of make sick-node and bench-sick-node, and further flags for their go test.
 ROWS         ?=

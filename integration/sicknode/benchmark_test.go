@@ -47,6 +47,7 @@ func BenchmarkSickNode(b *testing.B) {
 		}
 	})
 	b.Run("Stability", func(b *testing.B) { countChangesAfterFaults(b, lasting) })
+	b.Run("Replays", compareReplays)
 	b.Run("Saturation", func(b *testing.B) {
 		var changes []int
 		b.Run("current", func(b *testing.B) { changes = append(changes, countChangesUnderLoad(b, "")) })

@@ -17,11 +17,12 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 )
 
-var replayTime = flag.Duration("replay-time", time.Minute, "how long BenchmarkReplays measures each version")
+var replayTime = flag.Duration("replay-time", time.Minute, "how long Replays measures each version")
 
-// BenchmarkReplays measures the writes to another topic while consumers fill the link of one leader, in this version
+// compareReplays measures the writes to another topic while consumers fill the link of one leader, in this version
 // and in the baseline, whose leaders never yield.
-func BenchmarkReplays(b *testing.B) {
+func compareReplays(b *testing.B) {
+	b.Helper()
 	for _, load := range []struct {
 		consumers int
 		queue     time.Duration
