@@ -90,7 +90,7 @@ func TestReleasesAreListedEverywhere(t *testing.T) {
 	}
 	requireIn := func(path, format string, args ...any) {
 		want := fmt.Sprintf(format, args...)
-		require.True(t, strings.Contains(read(path), want), "%s must contain %q", path, want)
+		require.Contains(t, read(path), want, path)
 	}
 	match := regexp.MustCompile(`const nextRelease = "v(.+)"`).FindStringSubmatch(read("observability/build.go"))
 	require.NotNil(t, match)

@@ -23,7 +23,9 @@ func LimitCPU(tb testing.TB, p *Process, cores float64) (lift func()) {
 		parent, file, limited, unlimited = "/sys/fs/cgroup", "cpu.max", fmt.Sprint(limited, " ", cpuPeriodMicros), "max"
 	}
 	dir := filepath.Join(parent, "streamhouse-test-"+strings.ToLower(rand.Text()))
-	write := func(dir, name, value string) error { return os.WriteFile(filepath.Join(dir, name), []byte(value), 0o600) }
+	write := func(dir, name, value string) error {
+		return os.WriteFile(filepath.Join(dir, name), []byte(value), 0o600)
+	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		tb.Fatal(err)
 	}

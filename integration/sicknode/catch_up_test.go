@@ -83,7 +83,7 @@ func startSteadyWrites(c *cluster) *steadyWrites {
 				}
 				w.pending.Add(1)
 				record := &client.Record{Topic: topic, Partition: int32(i % partitions), Value: randomText(1 << 10)}
-				if err := producer.Produce(c.tb.Context(), record, done); err != nil {
+				if err := producer.Produce(c.tb.Context(), record, done); err != nil { //nolint:contextcheck // The record outlives the loop.
 					done(record, err)
 				}
 			}

@@ -81,10 +81,10 @@ func measureReplays(b *testing.B, binary string, consumers int, queue time.Durat
 				record := &client.Record{Topic: "other", Partition: partition, Value: randomText(1 << 10)}
 				done := func(_ *client.Record, err error) {
 					defer wg.Done()
-					assert.NoError(b, err)
 					mu.Lock()
 					defer mu.Unlock()
 					latencies = append(latencies, time.Since(sent))
+					assert.NoError(b, err)
 				}
 				if err := producer.Produce(b.Context(), record, done); err != nil {
 					done(record, err)
