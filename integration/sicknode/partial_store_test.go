@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -16,7 +15,7 @@ import (
 var (
 	unreadableStoreRow = row{
 		name: "unreadable-store", situation: "The object store rejects the GET requests of n1, and accepts its uploads.",
-		inject: rejectDownloads, durable: true, tolerated: slices.Concat(storeAlerts, []string{"MergesFailing"}),
+		inject: rejectDownloads, durable: true, tolerated: storeAlerts,
 		flags: map[string]string{"upload-interval": "1s", "log-retain-age": "4s"},
 	}.makesUnfit(fitness.StoreUnavailable, "n1")
 	slowStoreRow = row{

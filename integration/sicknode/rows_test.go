@@ -53,7 +53,10 @@ var (
 	failoverAlerts = slices.Concat(outageAlerts, []string{
 		"ProduceErrorRatioHigh", "ProduceLatencyHigh", "GossipSplit", "ReplicaBehind", "MetadataBehind", "NodeUnfit",
 	})
-	storeAlerts = []string{"S3UploadFailed", "S3ErrorRatioHigh", "S3LatencyHigh", "UploadBacklogHigh", "MetadataCheckpointLate", "SchemasUnsaved"}
+	storeAlerts = []string{
+		"S3UploadFailed", "S3ErrorRatioHigh", "S3LatencyHigh", "UploadBacklogHigh", "MetadataCheckpointLate", "SchemasUnsaved",
+		"MergesFailing",
+	}
 )
 
 // makesUnfit adds the expectation that the status and an alert name the nodes and the cause, and that the nodes yield.
