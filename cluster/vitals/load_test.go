@@ -16,7 +16,8 @@ import (
 
 func TestReadingsBecomeRates(t *testing.T) {
 	start := reading{at: time.Unix(1, 0), ProcessUsage: ProcessUsage{CPUs: 0.5, CPULimit: 0.5, Throttled: time.Hour}}
-	m := &Monitor{readings: []reading{start}, metrics: &metrics{prometheus.NewCounter(prometheus.CounterOpts{Name: "throttled_seconds_total"})}}
+	throttled := prometheus.NewCounter(prometheus.CounterOpts{Name: "throttled_seconds_total", Help: "Throttled time."})
+	m := &Monitor{readings: []reading{start}, metrics: &metrics{throttled}}
 	now := start
 	now.at, now.CPUTime, now.Throttled, now.DiskReadBytes = start.at.Add(2*time.Second), time.Second, time.Hour+time.Second, 2<<20
 	now.sent[Clients], now.sent[Store], now.received[Nodes] = 20<<20, 4<<20, 6<<20
