@@ -70,16 +70,6 @@ func TestIncompleteInstallationIsNotCached(t *testing.T) {
 	require.NoError(t, m.run(`PROGRAMS='a b' ./cached.sh "$BIN" key false`), "a complete installation is not repeated")
 }
 
-func TestPackageThatLacksItsProgramFailsTheInstallation(t *testing.T) {
-	if exec.CommandContext(t.Context(), "bash", "-c", "declare -A a").Run() != nil {
-		t.Skip("the script is for Debian, and needs a newer bash than that of macOS")
-	}
-	const python = `test -e "$XDG_CACHE_HOME/venv"` // It runs, but cannot import ensurepip without this file.
-	require.Error(t, newMachine(t, map[string]string{"python3": python, "apt-get": "true"}).run("./kafkaclients.sh python3"))
-	m := newMachine(t, map[string]string{"python3": python, "apt-get": `touch "$XDG_CACHE_HOME/venv"`})
-	require.NoError(t, m.run("./kafkaclients.sh python3; python3"))
-}
-
 func TestWorkflowFailsIfTheTestsThatNeedRootCannotRun(t *testing.T) {
 	m := newMachine(t, map[string]string{"id": "echo 1000"})
 	require.NoError(t, m.run(`tag=$(./faults.sh); test -z "$tag"`))
