@@ -5,6 +5,7 @@ import (
 	"math"
 	"path/filepath"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -37,11 +38,30 @@ func (n *Node) startVitals(ctx context.Context, st *stack) error {
 			}
 			return addrs
 		},
-		Cordoned: func() bool { return n.group.View().Cordoned(n.cfg.NodeID) },
-		Logger:   n.log.With("logger", "node"), Events: &n.events, Registerer: n.reg,
+		NewestObject: func() string { return newestObject(n.group.View()) },
+		Cordoned:     func() bool { return n.group.View().Cordoned(n.cfg.NodeID) },
+		Logger:       n.log.With("logger", "node"), Events: &n.events, Registerer: n.reg,
 	})
 	st.push("vitals", serve(ctx, "vitals", n.fatal, n.vitals.Run).stop)
 	return nil
+}
+
+// newestObject returns the name of the last object with records that was uploaded, or "". Unlike an old one, it cannot
+// have moved to an archive that no node can read.
+func newestObject(view *fsm.View) (name string) {
+	var newestMs int64
+	for t := range view.Topics() {
+		for p := range locate.PartitionsOf(view, t.PartitionIDs) {
+			if len(p.Segments) == 0 {
+				continue
+			}
+			last := &p.Segments[len(p.Segments)-1]
+			if _, ms := last.UploadTimes(); ms > newestMs && !fsm.IsLost(last.Object) {
+				name, newestMs = last.Object, ms
+			}
+		}
+	}
+	return name
 }
 
 // busy returns what the node's own work saturates, and the topic with most of its traffic. Both may be empty.

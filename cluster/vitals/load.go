@@ -12,9 +12,6 @@ import (
 const (
 	// loadTicks is the period that Busy describes.
 	loadTicks = 5
-	// saturatedCPUShare is the used share of the available CPU time from which the CPUs are busy even without a pause.
-	// Go's scheduler keeps timers punctual on a saturated node.
-	saturatedCPUShare = 0.9
 	// maxThrottledShare keeps throttling below a whole Tick, which would mean that the process has not run at all.
 	maxThrottledShare = 0.9
 )
@@ -138,7 +135,7 @@ func (m *Monitor) busy(l load) fitness.Causes {
 }
 
 func (l load) withSaturatedCPUs(busy fitness.Causes) fitness.Causes {
-	if l.cpus > 0 && l.usedCPUs >= saturatedCPUShare*l.cpus {
+	if l.cpus > 0 && l.usedCPUs >= fitness.SaturatedCPUShare*l.cpus {
 		return busy&^fitness.Of(fitness.CommitsSlow) | fitness.Of(fitness.Starved)
 	}
 	return busy

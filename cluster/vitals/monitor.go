@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -38,6 +39,8 @@ type Config struct {
 	// Bucket is the object store without retries, and StoreFailing is object.Monitor.Failing.
 	Bucket       object.Bucket
 	StoreFailing func() (failing bool, uploadBytes int64)
+	// NewestObject returns the name of the last object with records that the cluster has uploaded, or "".
+	NewestObject func() string
 	// Process returns what the process has used, and Traffic counts the bytes of the node's connections.
 	Process func() ProcessUsage
 	Traffic *Traffic
@@ -57,10 +60,11 @@ type Monitor struct {
 	metrics  *metrics
 
 	mu          sync.Mutex
-	links       echoRounds      // guarded by mu
-	unreachable map[string]bool // guarded by mu; by node id, as of the last round of echoes
-	store       fitness.Figures // guarded by mu; the last probe, for as long as the store is being probed
-	readings    []reading       // guarded by mu; those of the last loadTicks ticks, oldest first
+	startTimes  storedtime.Corrector[string] // guarded by mu; of the peers, by node id
+	links       echoRounds                   // guarded by mu
+	unreachable map[string]bool              // guarded by mu; by node id, as of the last round of echoes
+	store       fitness.Figures              // guarded by mu; the last probe, for as long as the store is being probed
+	readings    []reading                    // guarded by mu; those of the last loadTicks ticks, oldest first
 }
 
 // New records the node's start in Config.RunFile, and returns a monitor; Run starts it.
@@ -106,13 +110,14 @@ func (m *Monitor) sample(late time.Duration) (s fitness.Sample, peers []fitness.
 	members, now := m.peers(), m.read()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s.Add(fitness.Sample{Figures: m.addReadingLocked(now)})
-	s.CPUCapacity = uint32(now.CPUs * float64(fitness.Tick.Milliseconds()))
+	s.Add(fitness.Sample{Figures: m.addReadingLocked(now), CPUCapacity: uint32(now.CPUs * float64(fitness.Tick.Milliseconds()))})
 	s.Add(fitness.Sample{Figures: m.links.take()})
 	s.Add(fitness.Sample{Figures: m.store})
 	for _, p := range members {
-		peers = append(peers, fitness.Peer{State: p.Fitness(), Unreachable: m.unreachable[p.NodeID], Started: time.UnixMilli(int64(p.StartedMs))})
+		started := time.UnixMilli(m.startTimes.Correct(p.NodeID, int64(p.StartedMs)))
+		peers = append(peers, fitness.Peer{State: p.Fitness(), Unreachable: m.unreachable[p.NodeID], Started: started})
 	}
+	m.startTimes.Sweep()
 	return s, peers
 }
 

@@ -20,11 +20,12 @@ func (m *Monitor) probeStore(ctx context.Context) {
 		failing, uploadBytes := m.cfg.StoreFailing()
 		if len(m.peers()) > 0 && (failed || failing || m.anyNode(fitness.State.DoubtsStore)) {
 			result[fitness.StoreProbe], result[fitness.FailedUploadKiB] = 1, uint32((uploadBytes+1023)>>10)
-			timedOut, err := m.tryStore(ctx, result[fitness.FailedUploadKiB])
+			limit := m.cfg.Gossip.Fitness(m.cfg.NodeID).StoreLimit()
+			timedOut, err := m.tryStore(ctx, result[fitness.FailedUploadKiB], limit)
 			failed = err != nil
 			own := m.cfg.Gossip.Fitness(m.cfg.NodeID)
 			switch {
-			case timedOut && own.Congested() && !own.Faults.Has(fitness.StoreUnavailable): // It has waited behind the node's work.
+			case timedOut && own.StoreLimit() > limit && !own.Faults.Has(fitness.StoreUnavailable): // The node has become busy.
 				result = fitness.Figures{}
 			case failed:
 				result.Observe(fitness.StoreProbe, fitness.StoreTimeout)
@@ -37,12 +38,12 @@ func (m *Monitor) probeStore(ctx context.Context) {
 }
 
 // tryStore probes with the largest size that fails on any node, because a gateway may reject only large uploads.
-func (m *Monitor) tryStore(ctx context.Context, kiB uint32) (timedOut bool, err error) {
+func (m *Monitor) tryStore(ctx context.Context, kiB uint32, limit time.Duration) (timedOut bool, err error) {
 	for _, p := range m.cfg.Gossip.Members() {
 		kiB = max(kiB, p.Fitness().Figures[fitness.FailedUploadKiB])
 	}
-	ctx, cancel := context.WithTimeout(ctx, fitness.StoreTimeout)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = object.ProbeAccess(ctx, m.cfg.Bucket, m.cfg.NodeID, int(kiB)<<10)
+	err = object.ProbeAccess(ctx, m.cfg.Bucket, m.cfg.NodeID, int(kiB)<<10, m.cfg.NewestObject())
 	return err != nil && ctx.Err() != nil, err
 }

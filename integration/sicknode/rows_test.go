@@ -113,7 +113,7 @@ var rows = []row{
 		name: "lost-store", situation: "The object store rejects n1, and a schema is registered.", inject: loseStore, durable: true,
 		alerts: []alert{{name: "S3UploadFailed", node: "n1"}}, tolerated: storeAlerts,
 	}.makesUnfit(fitness.StoreUnavailable, "n1"),
-	unreadableStoreRow, slowStoreRow, cpuLimitRow,
+	unreadableStoreRow, unreadableRecordsRow, slowStoreRow, cpuLimitRow,
 	{
 		name: "crash-loop", situation: "n1 keeps crashing, and is restarted each time.", inject: crashRepeatedly,
 		yields: []string{"n1"}, recoversFrom: fitness.Of(fitness.Crashed),

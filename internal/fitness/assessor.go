@@ -29,8 +29,6 @@ const (
 	slowWrite    = 50 * time.Millisecond
 	minSlowDelay = 200 * time.Millisecond
 	margin       = 4
-	// throttlePeriod is the longest that a container's CPU limit normally stops a process at a time.
-	throttlePeriod = 100 * time.Millisecond
 	// confirmTicks gives the peers time to measure and announce. A probe of the store takes longer.
 	confirmTicks      = 3
 	storeConfirmTicks = 10
@@ -58,6 +56,7 @@ func (s *Sample) Add(part Sample) {
 			s.Figures[sign] = max(s.Figures[sign], part.Figures[sign])
 		}
 	}
+	s.CPUCapacity = max(s.CPUCapacity, part.CPUCapacity)
 	s.DiskStalled = s.DiskStalled || part.DiskStalled
 	s.RejectsWrites = s.RejectsWrites || part.RejectsWrites
 	s.LostLeadership = s.LostLeadership || part.LostLeadership
@@ -178,7 +177,7 @@ func (a *Assessor) record(f Figures) {
 		case paused && sign != Pause:
 			v = 0
 		case sign == DiskWrite && v > 0 && f[Pause] >= millis(slowWrite)/margin: // Its limit is below that of Pause.
-			v -= min(f[Pause], millis(throttlePeriod), v-1)
+			v -= min(f[Pause], a.limits[Pause], v-1)
 		}
 		a.history[sign].add(v)
 	}

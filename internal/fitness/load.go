@@ -23,9 +23,16 @@ var heavyLoad = Figures{DiskKiB: 4 << 10, LedKiB: 4 << 10, SentKiB: 512, Receive
 // delays holds the causes that work can imitate.
 const delays Causes = 1<<Starved | 1<<Network | 1<<DiskSlow | 1<<CommitsSlow
 
-// busyStalledAfter replaces StalledAfter for the Raft groups of a busy node. A large entry can take seconds to cross a
+// These replace StalledAfter and StoreTimeout on a congested node. A large entry or a probe can take seconds to cross a
 // link that it shares with many consumers.
-const busyStalledAfter = 3 * StalledAfter
+const (
+	busyStalledAfter = 3 * StalledAfter
+	busyStoreTimeout = 3 * StoreTimeout
+)
+
+// SaturatedCPUShare is the used share of the available CPU time from which the CPUs are busy even without a pause. Go's
+// scheduler keeps timers punctual on a saturated node, while other goroutines wait.
+const SaturatedCPUShare = 0.9
 
 // Congested reports whether the node's own work delays everything that it sends, by filling its link or its CPUs.
 func (s State) Congested() bool { return s.Busy&Of(Network, Starved) != 0 }
@@ -36,6 +43,14 @@ func (s State) StallLimit() time.Duration {
 		return busyStalledAfter
 	}
 	return StalledAfter
+}
+
+// StoreLimit returns the timeout of the node's probes of the object store.
+func (s State) StoreLimit() time.Duration {
+	if s.Congested() {
+		return busyStoreTimeout
+	}
+	return StoreTimeout
 }
 
 // inheritance tracks whether the node may be slow under the work that has made another node slow before.
@@ -83,9 +98,14 @@ func (a *Assessor) busyCauses(peers, witnesses []Peer) (busy Causes) {
 	if len(peers) > 0 && len(witnesses) == 0 { // Their figures are on the way.
 		return 0
 	}
+	saturated := a.cpuCapacity > 0 && float64(a.history[CPUTime].repeated()) >= SaturatedCPUShare*float64(a.cpuCapacity)
 	for _, r := range rules {
-		if a.isSlow(r) && !a.faults.Has(r.cause) && a.workExplains(r, witnesses) {
+		switch {
+		case !a.isSlow(r) || a.faults.Has(r.cause):
+		case a.workExplains(r.sign, r.loads, witnesses):
 			busy |= Of(r.cause)
+		case saturated && delays.Has(r.cause) && a.workExplains(r.sign, []Sign{CPUTime}, witnesses):
+			busy |= Of(Starved) // Every delay includes the wait for a CPU.
 		}
 	}
 	return withoutConsequences(busy &^ consequencesOf(a.faults))
@@ -93,15 +113,15 @@ func (a *Assessor) busyCauses(peers, witnesses []Peer) (busy Causes) {
 
 func (a *Assessor) isSlow(r rule) bool { return a.history[r.sign].repeated() >= a.limits[r.sign] }
 
-// workExplains reports whether one of the rule's loads can be the reason for its delay.
-func (a *Assessor) workExplains(r rule, witnesses []Peer) bool {
-	return slices.ContainsFunc(r.loads, func(load Sign) bool {
+// workExplains reports whether one of the loads can be the reason for a delay.
+func (a *Assessor) workExplains(delay Sign, loads []Sign, witnesses []Peer) bool {
+	return slices.ContainsFunc(loads, func(load Sign) bool {
 		own, heavy := a.history[load].repeated(), heavyLoad[load]
 		if load == CPUTime { // A process that is paused while it uses a small share of its CPUs has lost them to another.
 			heavy = max(heavy, a.cpuCapacity/margin)
 		}
 		matched := slices.ContainsFunc(witnesses, func(p Peer) bool {
-			return p.Figures[load] >= own && p.Figures[r.sign] < a.limits[r.sign]
+			return p.Figures[load] >= own && p.Figures[delay] < a.limits[delay]
 		})
 		return own >= heavy && !matched || own >= heavy/margin && a.inherited.includes(load, own)
 	})

@@ -96,10 +96,10 @@ func TestBusyNodeStillReportsAStall(t *testing.T) {
 }
 
 func TestThrottlingIsNoSlowDisk(t *testing.T) {
-	for pause, want := range map[uint32]Causes{90: 0, 900: Of(Starved)} {
-		m := newModel()
+	for pause, want := range map[uint32]Causes{90: 0, 180: 0, 900: Of(Starved)} {
+		m, write := newModel(), min(pause, 180)+5
 		m.run(60, func(node int) Sample {
-			return []Sample{{Figures: Figures{CPUTime: 100, Pause: pause, DiskWrite: 95}}, {Figures: Figures{CPUTime: 300}}}[min(node, 1)]
+			return []Sample{{Figures: Figures{CPUTime: 100, Pause: pause, DiskWrite: write}}, {Figures: Figures{CPUTime: 300}}}[min(node, 1)]
 		})
 		require.Equal(t, [3]Causes{want}, m.blamed, "throttled for %d ms", pause)
 	}
@@ -133,4 +133,17 @@ func TestPauseAtASmallShareOfTheCPUsIsAFault(t *testing.T) {
 
 func TestSlowCommitsAloneDoNotDelayAStepDown(t *testing.T) {
 	require.Equal(t, StalledAfter, State{Busy: Of(CommitsSlow, DiskSlow)}.StallLimit())
+}
+
+func TestSaturatedCPUsAreNoSlowDisk(t *testing.T) {
+	saturated := Sample{Figures: Figures{CPUTime: 1900, DiskWrite: 120}, CPUCapacity: 2000}
+	m := newModel()
+	m.run(60, only(0, saturated))
+	require.Zero(t, m.blamed)
+	require.Equal(t, Of(Starved), m.states[0].Busy)
+
+	m, work := newModel(), Sample{Figures: Figures{CPUTime: 1900}, CPUCapacity: 2000}
+	m.run(historyTicks, func(int) Sample { return work })
+	m.run(7, func(node int) Sample { return []Sample{saturated, work, work}[node] })
+	require.Equal(t, [3]Causes{Of(DiskSlow)}, m.blamed, "the peers use as much CPU time without that delay")
 }

@@ -56,9 +56,9 @@ func NewMonitor(log *slog.Logger, history *events.Log) *Monitor {
 // WithMonitor reports the outcome of every attempt to m. It must be wrapped by WithRetry.
 func WithMonitor(b Bucket, m *Monitor) Bucket { return &monitoredBucket{b, m} }
 
-// Check returns an error if the object store is unavailable, or if the uploads of records keep failing. It sends a HEAD
-// request for the object name, which must exist, unless a request has succeeded promptly within responseTTL and none is
-// failing. Check also repeats each kind of request whose last attempt has failed.
+// Check returns an error if the object store is unavailable, or if the uploads or downloads of records keep failing. It
+// sends a HEAD request for the object name, which must exist, unless a request has succeeded promptly within
+// responseTTL and none is failing. Check also repeats each kind of request whose last attempt has failed.
 func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	m.mu.Lock()
 	failed := maps.Clone(m.operations)
@@ -71,7 +71,7 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	}
 	headFailed := !responded(err) && !isCanceled(ctx)
 	repeats := func(op string) bool { return failed[op].err != nil && !errors.Is(failed[op].err, ErrThrottled) }
-	if err == nil && repeats(opGet) {
+	if err == nil && (repeats(opGet) || repeats(opGetRecords)) {
 		_, err = RangeReader{b}.ReadRange(ctx, name, 0, chunkBytes)
 	}
 	if err == nil && repeats(opList) {
@@ -85,6 +85,9 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	if err != nil {
 		m.checkFailed = m.checkFailed || headFailed
 		return fmt.Errorf("check object %s: %w", name, err)
+	}
+	if f := m.operations[opGetRecords]; f.hasLasted() && time.Since(f.last) <= uploadFailureTTL {
+		return fmt.Errorf("downloads of records keep failing: %w", f.err)
 	}
 	return m.uploads.problem(time.Now())
 }
@@ -138,7 +141,7 @@ func (m *Monitor) record(ctx context.Context, op string, latency time.Duration, 
 		m.startOutageLocked(m.uploads.first, uploadErr)
 	case !failed:
 		m.endOutageLocked(now)
-	case f.last.Sub(f.first) >= unavailableAfter:
+	case f.hasLasted():
 		m.startOutageLocked(f.first, f.err)
 	}
 }
@@ -224,13 +227,13 @@ func (b *monitoredBucket) Put(ctx context.Context, name string, body io.ReadSeek
 func (b *monitoredBucket) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
 	start := time.Now()
 	r, err := b.Bucket.Get(ctx, name, offset, length)
-	latency := time.Since(start)
+	op, latency := getOperation(name), time.Since(start)
 	b.m.throttling.record(requestKey{opGet, name, offset, length}, err)
 	if err != nil {
-		b.m.record(ctx, opGet, latency, err)
+		b.m.record(ctx, op, latency, err)
 		return nil, err
 	}
-	return &monitoredBody{ReadCloser: r, record: func(err error) { b.m.record(ctx, opGet, latency, err) }}, nil
+	return &monitoredBody{ReadCloser: r, record: func(err error) { b.m.record(ctx, op, latency, err) }}, nil
 }
 
 // monitoredBody records the outcome of a download when it is closed, because a body can break or hang after its headers.

@@ -2,6 +2,7 @@ package object
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -15,8 +16,20 @@ type failures struct {
 	err         error
 }
 
+// opGetRecords is a GET of an object with records. A policy or a key can deny those while other objects stay readable.
+const opGetRecords = "GET of records"
+
 // clientOperations holds the kinds of request on which clients depend.
-var clientOperations = []string{opGet, opHead, opPut}
+var clientOperations = []string{opGet, opGetRecords, opHead, opPut}
+
+func getOperation(name string) string {
+	if strings.HasSuffix(name, segmentSuffix) {
+		return opGetRecords
+	}
+	return opGet
+}
+
+func (f failures) hasLasted() bool { return f.last.Sub(f.first) >= unavailableAfter }
 
 func (h operationHealth) fail(op string, now time.Time, err error) {
 	f, ok := h[op]
@@ -30,12 +43,12 @@ func (h operationHealth) fail(op string, now time.Time, err error) {
 // succeed ends the failures of one kind of request. If they had lasted, the outage was probably a general one, so the
 // others end too. They would otherwise last until the next request of their kind.
 func (h operationHealth) succeed(op string) {
-	if f := h[op]; f.last.Sub(f.first) >= unavailableAfter && slices.Contains(clientOperations, op) {
+	if h[op].hasLasted() && slices.Contains(clientOperations, op) {
 		for _, other := range clientOperations {
 			delete(h, other)
 		}
 	}
-	if op == opGet { // A HEAD needs nothing that a GET does not.
+	if op == opGet || op == opGetRecords { // A HEAD needs nothing that a GET does not.
 		delete(h, opHead)
 	}
 	delete(h, op)

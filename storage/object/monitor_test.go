@@ -155,8 +155,8 @@ func (b *partialBucket) Put(ctx context.Context, _ string, _ io.ReadSeeker, _ in
 	return b.admit(ctx, opPut)
 }
 
-func (b *partialBucket) Get(ctx context.Context, _ string, _, _ int64) (io.ReadCloser, error) {
-	return io.NopCloser(strings.NewReader("x")), b.admit(ctx, opGet)
+func (b *partialBucket) Get(ctx context.Context, name string, _, _ int64) (io.ReadCloser, error) {
+	return io.NopCloser(strings.NewReader("x")), b.admit(ctx, getOperation(name))
 }
 
 func (b *partialBucket) Head(ctx context.Context, _ string) (Attributes, error) {
@@ -199,6 +199,23 @@ func TestSuccessHidesNoFailureOfAnotherOperation(t *testing.T) {
 			require.Equal(t, clientsSuffer, strings.Contains(log.String(), "available again"), op)
 		})
 	}
+}
+
+func TestOtherObjectsHideNoUnreadableRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &partialBucket{denied: map[string]bool{opGetRecords: true}}
+		m, b, log := monitorOf(store)
+		for i := range 10 {
+			require.ErrorContains(t, ProbeAccess(t.Context(), b, "n1", 0, "a.seg"), "access denied")
+			require.Equal(t, i >= 3, m.Check(t.Context(), b, "o") != nil, "after %d s", i)
+			<-time.After(time.Second)
+		}
+		require.NotContains(t, log.String(), "available again")
+
+		store.denied = nil
+		require.NoError(t, ProbeAccess(t.Context(), b, "n1", 0, "a.seg"))
+		require.NoError(t, m.Check(t.Context(), b, "o"))
+	})
 }
 
 func TestSlowStoreFailsEveryCheck(t *testing.T) {

@@ -34,8 +34,9 @@ const (
 	maxAccessProbeBytes = 4 << 20
 )
 
-// ProbeAccess checks that a running node can write an object of about the given size, and read a range of it.
-func ProbeAccess(ctx context.Context, b Bucket, nodeID string, sizeBytes int) error {
+// ProbeAccess checks that a running node can write an object of about the given size, and read a range of it. It
+// also reads from the object named records, unless that is empty, because other permissions may apply to it.
+func ProbeAccess(ctx context.Context, b Bucket, nodeID string, sizeBytes int, records string) error {
 	name := probePrefix + "node-" + nodeID
 	body := strings.Repeat("-", min(max(sizeBytes, minAccessProbeBytes), maxAccessProbeBytes))
 	if err := put(ctx, b, name, body); err != nil && !errors.Is(err, ErrExists) {
@@ -43,7 +44,13 @@ func ProbeAccess(ctx context.Context, b Bucket, nodeID string, sizeBytes int) er
 	}
 	_, err := probeRead(ctx, b, name, 0, minAccessProbeBytes)
 	_ = b.Delete(ctx, name) // At most one object remains for each node, until its next probe.
-	return err
+	if err != nil || records == "" {
+		return err
+	}
+	if _, err := probeRead(ctx, b, records, 0, minAccessProbeBytes); !responded(err) { // It may have been deleted.
+		return err
+	}
+	return nil
 }
 
 // The two probe bodies have the same size and differ only in content.
