@@ -46,11 +46,11 @@ func open(root string) *Reader {
 type CPU struct {
 	// Cores is the quota divided by its period. It is 0 if there is no limit.
 	Cores float64
-	// Throttled is the longest time for which the limit can have stopped the cgroup.
+	// Throttled is the longest time for which the limits can have stopped the cgroup.
 	Throttled time.Duration
 }
 
-// CPU returns the tightest CPU limit of the process's cgroup and its ancestors.
+// CPU returns the tightest CPU limit of the process's cgroup and its ancestors, and the effect of all of them.
 func (r *Reader) CPU() (cpu CPU) {
 	dirs, v2 := r.dirs("cpu")
 	for _, dir := range dirs {
@@ -65,8 +65,11 @@ func (r *Reader) CPU() (cpu CPU) {
 			continue
 		}
 		if cores := float64(quota) / float64(period); cpu.Cores == 0 || cores < cpu.Cores {
-			cpu = CPU{Cores: cores, Throttled: throttled(read(dir, "cpu.stat"), time.Duration(period)*time.Microsecond)}
+			cpu.Cores = cores
 		}
+		// A wider limit also stops the process if it is shared with other processes.
+		stopped := throttled(read(dir, "cpu.stat"), time.Duration(period)*time.Microsecond)
+		cpu.Throttled = max(cpu.Throttled, cpu.Throttled+stopped) // The sum must not overflow.
 	}
 	return cpu
 }

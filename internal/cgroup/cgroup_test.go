@@ -52,6 +52,11 @@ func TestLimits(t *testing.T) {
 			"cg/pod/cpu.max": "75000 50000", "cg/pod/cpu.stat": "nr_throttled 10\nthrottled_usec 9000000",
 			"cg/pod/app/memory.max": "4096", "cg/pod/memory.high": "2048",
 		}, CPU{1.5, 500 * time.Millisecond}, 2048},
+		"v2 with a wider parent that other processes exhaust": {files{
+			"proc/7/mountinfo": unified, "proc/7/cgroup": "0::/slice/app",
+			"cg/slice/app/cpu.max": "100000 100000", "cg/slice/app/cpu.stat": "nr_throttled 1\nthrottled_usec 20000",
+			"cg/slice/cpu.max": "150000 100000", "cg/slice/cpu.stat": "nr_throttled 10\nthrottled_usec 700000",
+		}, CPU{1, 720 * time.Millisecond}, 0},
 		"v1 in a container without a namespace": {files{
 			"proc/7/mountinfo": "31 23 0:27 /docker/1f /cg/cpuset rw - cgroup cgroup rw,cpuset\n" +
 				"32 23 0:28 /docker/1f /cg/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n" +
