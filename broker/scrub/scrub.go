@@ -23,7 +23,7 @@ import (
 // shorter.
 const recheckInterval = time.Minute
 
-// slowdownFactor divides the rate while writes are delayed.
+// slowdownFactor divides the rate while writes are delayed, unless the scrubber is behind its schedule.
 const slowdownFactor = 4
 
 // Metadata provides the manifest. It is implemented by *metadata.Group. Implementations must be safe for concurrent
@@ -196,11 +196,18 @@ func (s *Scrubber) pace(kind string) func(context.Context, int64) error {
 	counter := s.metrics.bytes.WithLabelValues(kind)
 	return func(ctx context.Context, bytes int64) error {
 		counter.Add(float64(bytes))
-		if s.cfg.MustSlowDown != nil && s.cfg.MustSlowDown() {
+		if s.cfg.MustSlowDown != nil && s.cfg.MustSlowDown() && !s.isBehind() {
 			bytes *= slowdownFactor
 		}
 		return pause.For(ctx, s.readTime(bytes))
 	}
+}
+
+// isBehind reports whether the current round should have ended, because the next one is due.
+func (s *Scrubber) isBehind() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.roundStart)/2 > s.cfg.Interval
 }
 
 // readTime returns the time that reading the given number of bytes takes at the rate limit.

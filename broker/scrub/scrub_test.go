@@ -332,6 +332,11 @@ func TestScrubberSlowsDownForWrites(t *testing.T) {
 		start := time.Now()
 		s.round(t.Context())
 		require.InDelta(t, 40, time.Since(start).Seconds(), 1)
+
+		<-time.After(2 * s.cfg.Interval)
+		start = time.Now()
+		s.round(t.Context())
+		require.InDelta(t, 10, time.Since(start).Seconds(), 1, "an overdue round runs at the full rate")
 	})
 }
 

@@ -55,7 +55,8 @@ type Request struct {
 //  3. It grows, and never halves, while the shards upload less than catchUpFactor times the records that arrive.
 //
 // Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and
-// does not wait for uploads that hang.
+// does not wait for uploads that hang. The exception is a rate limit, which the uploads in flight share equally. Mirrors
+// and merges then start only while no shard has an upload, because a full log would reject writes.
 //
 // A rate that follows the commits was rejected. It needs the capacity of the link, which TCP finds by itself,
 // and it would stop the uploads whenever something else slows down the commits.
@@ -66,6 +67,8 @@ type Scheduler struct {
 	mu            sync.Mutex
 	limit, active int
 	waiting       []*ticket // oldest first
+	// backlogUploads counts the uploads with Request.Backlog that are waiting or in flight.
+	backlogUploads int
 	// progressAt is when an upload last succeeded, or started while none was in flight. lastTook is how long the last
 	// successful one took.
 	progressAt time.Time
@@ -205,7 +208,9 @@ func (s *Scheduler) await(ctx context.Context, t *ticket) error {
 	defer func() { s.metrics.connectionWait.Add(time.Since(start).Seconds()) }()
 	s.mu.Lock()
 	s.reduced = s.reduced && (len(s.waiting) > 0 || !s.settledLocked())
-	s.waiting = append(s.waiting, t)
+	if s.waiting = append(s.waiting, t); t.Backlog {
+		s.backlogUploads++
+	}
 	for {
 		if t.oldest = after == nil; s.mayStartLocked(t) {
 			s.admitLocked()
@@ -259,6 +264,9 @@ func (s *Scheduler) expectedLocked(bytes int64) time.Duration {
 
 func (s *Scheduler) mayStartLocked(t *ticket) bool {
 	stalled := s.active > 0 && time.Since(s.progressAt) >= max(stallTimeout, 2*s.lastTook)
+	if s.rateLimit != nil && !t.Backlog && s.backlogUploads > 0 && !stalled {
+		return false
+	}
 	if t.oldest {
 		return !s.reduced || s.active < s.limit || stalled || t.Awaited != nil && t.Awaited()
 	}
@@ -271,11 +279,14 @@ func (s *Scheduler) finish(t *ticket, limited time.Duration, err error) {
 	s.metrics.rateWait.Add(limited.Seconds())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.admitLocked()
+	if t.Backlog {
+		s.backlogUploads--
+	}
 	if t.start.IsZero() {
 		s.waiting = slices.DeleteFunc(s.waiting, func(other *ticket) bool { return other == t })
 		return
 	}
-	defer s.admitLocked()
 	s.active--
 	took := time.Since(t.start)
 	speed := float64(t.Bytes) / max(took, time.Millisecond).Seconds()
