@@ -278,5 +278,5 @@ func mergeSpec(current *metav1.MirrorSpec, r *streamhousev1.AlterMirrorRequest) 
 			to.Clear(field)
 		}
 	}
-	return parseSpec(merged)
+	return parseSpec(merged, current)
 }

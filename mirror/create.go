@@ -66,7 +66,7 @@ func (c *Controller) Create(ctx context.Context, r *streamhousev1.CreateMirrorRe
 
 // newMirror makes all checks that need no source, and returns the mirror without the source's ID.
 func (c *Controller) newMirror(ctx context.Context, r *streamhousev1.CreateMirrorRequest) (*fsm.Mirror, error) {
-	spec, err := parseSpec(r.GetSpec())
+	spec, err := parseSpec(r.GetSpec(), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -28,8 +28,9 @@ const (
 )
 
 // parseSpec fills in the defaults, and makes the checks that the metadata does not. It accepts a list of addresses as
-// Kafka's bootstrap.servers has it.
-func parseSpec(in *streamhousev1.MirrorSpec) (*metav1.MirrorSpec, error) {
+// Kafka's bootstrap.servers has it. current is the spec that in replaces, or nil. Its patterns stay valid, even if an
+// earlier release has accepted them without today's limits.
+func parseSpec(in *streamhousev1.MirrorSpec, current *metav1.MirrorSpec) (*metav1.MirrorSpec, error) {
 	intervalMs, err := durationField("interval_ms", in.GetIntervalMs(), defaultInterval, minInterval, maxInterval)
 	if err != nil {
 		return nil, err
@@ -41,8 +42,17 @@ func parseSpec(in *streamhousev1.MirrorSpec) (*metav1.MirrorSpec, error) {
 		ExcludeTopics: in.GetExcludeTopics(), ExcludeGroups: in.GetExcludeGroups(), MapCommonNames: in.GetMapCommonNames(),
 	}
 	spec.Principals, err = parsePrincipals(in.GetPrincipals())
-	return spec, cmp.Or(source.ValidateSpec(spec), err, checkPatterns("topics", spec.GetTopics()), checkPatterns("groups", spec.GetGroups()),
-		fsm.CheckPatterns("exclude_topics", spec.GetExcludeTopics()), fsm.CheckPatterns("exclude_groups", spec.GetExcludeGroups()))
+	changed := func(patterns func(*metav1.MirrorSpec) []string) []string {
+		if slices.Equal(patterns(spec), patterns(current)) {
+			return nil
+		}
+		return patterns(spec)
+	}
+	return spec, cmp.Or(source.ValidateSpec(spec), err,
+		checkPatterns("topics", changed((*metav1.MirrorSpec).GetTopics)),
+		checkPatterns("groups", changed((*metav1.MirrorSpec).GetGroups)),
+		fsm.CheckPatterns("exclude_topics", changed((*metav1.MirrorSpec).GetExcludeTopics)),
+		fsm.CheckPatterns("exclude_groups", changed((*metav1.MirrorSpec).GetExcludeGroups)))
 }
 
 // parsePrincipals accepts the type "User:" on both sides of a mapping, and on neither.
@@ -102,7 +112,7 @@ func publicSpec(in *metav1.MirrorSpec) *streamhousev1.MirrorSpec {
 
 // DescribeSpec returns a spec as text for a log. It quotes nothing of a malformed spec, which may contain a password.
 func DescribeSpec(in *streamhousev1.MirrorSpec) string {
-	spec, err := parseSpec(in)
+	spec, err := parseSpec(in, nil)
 	if err != nil {
 		return "a malformed spec"
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
@@ -21,7 +22,7 @@ func TestLimitsOnPatternsComeBeforeTheirCompilation(t *testing.T) {
 			{Topics: patterns}, {Groups: patterns}, {ExcludeTopics: patterns}, {ExcludeGroups: patterns},
 		} {
 			spec.Source = []string{"kafka:9092"}
-			require.ErrorContains(t, errorOf(parseSpec(spec)), want)
+			require.ErrorContains(t, errorOf(parseSpec(spec, nil)), want)
 		}
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t)
@@ -29,4 +30,15 @@ func TestLimitsOnPatternsComeBeforeTheirCompilation(t *testing.T) {
 			require.ErrorContains(t, errorOf(f.Get(t.Context(), &streamhousev1.GetMirrorRequest{Name: "old", Topics: patterns})), want)
 		})
 	}
+}
+
+func TestAlterKeepsPatternsOfAnEarlierRelease(t *testing.T) {
+	costly := slices.Repeat([]string{"a{1000}"}, 200)
+	current := &metav1.MirrorSpec{Source: []string{"kafka:9092"}, Topics: costly}
+	change := &streamhousev1.MirrorSpec{Source: []string{"other:9092"}, Groups: costly}
+	merged, err := mergeSpec(current, &streamhousev1.AlterMirrorRequest{Fields: []string{"source"}, Spec: change})
+	require.NoError(t, err)
+	require.Equal(t, costly, merged.GetTopics())
+	_, err = mergeSpec(current, &streamhousev1.AlterMirrorRequest{Fields: []string{"groups"}, Spec: change})
+	require.ErrorContains(t, err, "expand too much")
 }

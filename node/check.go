@@ -73,6 +73,9 @@ func (c *checker) checkDataFiles() error {
 	}
 	warned := os.Geteuid() != 0 || disk.Owner(top) == 0
 	check := func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && entry.Name() == "lost+found" { // A volume may be mounted below the directory.
+			return fs.SkipDir
+		}
 		if err == nil {
 			err = usable(path, entry.IsDir())
 		}

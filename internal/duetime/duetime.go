@@ -24,8 +24,10 @@ const (
 	MaxMs = 253_402_300_799_999
 	// maxBytes exceeds the length of every form.
 	maxBytes = 80
-	// longestDate is how long after its start in UTC a date has ended in every zone.
-	longestDate = 36 * time.Hour
+	// latestZone is how long after UTC a time of day has passed in every zone. longestDate is the same for the end of a
+	// date, counted from its start.
+	latestZone  = 12 * time.Hour
+	longestDate = 24*time.Hour + latestZone
 )
 
 // Forms names the accepted values, for a message to a user.
@@ -109,6 +111,11 @@ func fromCalendar(text string, nowMs int64) (ms int64, ok bool) {
 	for _, layout := range zonedLayouts {
 		if t, err := time.Parse(layout, text); err == nil {
 			return min(max(t.Add(time.Millisecond-1).UnixMilli(), 0), MaxMs), true
+		}
+	}
+	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return 0, t.Add(latestZone).UnixMilli() <= nowMs
 		}
 	}
 	date, _, _ := strings.Cut(text, "T")

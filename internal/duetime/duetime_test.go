@@ -57,7 +57,7 @@ func TestValuesThatAskForNoDelayAreDue(t *testing.T) {
 	for _, text := range []string{
 		"", " ", `""`, "null", "None", "<nil>", "undefined", "0", "0.0", "1", "-1", "-1.5", "0.5", "60000", "86400000", "31536000000",
 		"-99999999999999999999", fmt.Sprint(zero.Unix()), fmt.Sprint(zero.UnixMilli()), fmt.Sprint(zero.UnixNano()), zero.String(),
-		zero.Format(time.RFC3339), "0001-01-01T00:00:00", "2027-01-13", "2020-05-01 12:00:00",
+		zero.Format(time.RFC3339), "0001-01-01T00:00:00", "2027-01-13", "2020-05-01 12:00:00", "2027-01-14T00:00:01",
 		binaryOf(0), binaryOf(1), binaryOf(-1), binaryOf(zero.UnixMilli()), binaryOf(math.MinInt64),
 	} {
 		ms, ok := Parse([]byte(text), nowMs)
