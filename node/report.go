@@ -15,7 +15,7 @@ import (
 func (n *Node) startReporter(ctx context.Context, st *stack) {
 	store := object.WithRetry(n.bucketNoRetry, object.RetryConfig{Tries: 2, Metrics: n.objectMetrics})
 	links := linkcheck.New(linkcheck.Config{
-		NodeID: n.cfg.NodeID, Nodes: func() []*fsm.Node { return n.group.View().Nodes() }, Gossip: n.gossip, Dial: n.env.Dial,
+		NodeID: n.cfg.NodeID, Nodes: func() []*fsm.Node { return n.group.View().Nodes() }, Gossip: n.gossip, Dial: n.dialNode,
 		HandshakeProblem: n.ports.store.PeerProblem, Logger: n.log.With("logger", "node"), Registerer: n.reg,
 	})
 	st.push("link checker", serve(ctx, "link checker", n.fatal, links.Run).stop)

@@ -46,7 +46,7 @@ type Config struct {
 	// Nodes returns the registered nodes, sorted by id. It must not block.
 	Nodes  func() []*fsm.Node
 	Gossip Gossip
-	// Dial opens a TCP connection. It defaults to the operating system's network.
+	// Dial opens a TCP connection.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// HandshakeProblem is certs.Store.PeerProblem.
 	HandshakeProblem func(addr string) string
@@ -78,11 +78,6 @@ func (l link) isFaulty() bool { return l.failures >= confirmations }
 
 // New returns a checker; Run starts it.
 func New(cfg Config) *Checker {
-	if cfg.Dial == nil {
-		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
-		}
-	}
 	c := &Checker{cfg: cfg}
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(collector{c})
