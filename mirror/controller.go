@@ -41,7 +41,9 @@ type Config struct {
 	// Problems returns the errors that this node's copier is retrying.
 	Problems func() []copier.Problem
 	// Alive reports whether another node is worth asking. If it is nil, none is asked.
-	Alive      func(nodeID string) bool
+	Alive func(nodeID string) bool
+	// CheckClock returns an error if this node's clock is not trustworthy. It may be nil.
+	CheckClock func(ctx context.Context) error
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }

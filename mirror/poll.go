@@ -41,7 +41,10 @@ func (s *supervisor) poll(ctx context.Context, all selection) time.Duration {
 	}
 	s.noteSource(start, err, isActive(all.mirror))
 	stops, saves := s.track(polled, offsets, err, start.UnixMilli())
-	s.stopTopics(ctx, all.view, stops)
+	// A clock that has jumped ahead makes every busy topic look stale. One that really is stays so until the next poll.
+	if len(stops) > 0 && (s.cfg.CheckClock == nil || s.cfg.CheckClock(ctx) == nil) {
+		s.stopTopics(ctx, all.view, stops)
+	}
 	if len(saves) > 0 && s.propose(ctx, saves...) == nil {
 		s.savedMs = start.UnixMilli()
 	}
@@ -144,7 +147,7 @@ func (s *supervisor) track(polled selection, offsets map[source.TopicPartition]s
 			}
 		}
 	}
-	if nowMs-s.savedMs < saveEveryMs {
+	if elapsedMs := nowMs - s.savedMs; elapsedMs >= 0 && elapsedMs < saveEveryMs { // The clock may have been set back.
 		return stops, nil
 	}
 	for _, timeMs := range slices.Sorted(maps.Keys(unsaved)) {

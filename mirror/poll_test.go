@@ -1,6 +1,9 @@
 package mirror
 
 import (
+	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -169,5 +172,29 @@ func TestFirstCopyEndsDespiteAHangingTransaction(t *testing.T) {
 		f.wait(time.Second)
 		require.False(t, inFirstCopy(f.stored("a")))
 		require.Equal(t, 12, f.gauge("lag_seconds"))
+	})
+}
+
+func TestWrongClockStopsNoTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.addTopic("a", "cleanup.policy=compact", "delete.retention.ms=60000")
+		f.start()
+		f.wait(time.Minute)
+		var trusted atomic.Bool
+		f.withoutLeader(func() {
+			f.cfg.CheckClock = func(context.Context) error {
+				if trusted.Load() {
+					return nil
+				}
+				return errors.New("the clock jumped")
+			}
+		})
+		f.setEnds("a", 1)
+		f.wait(5 * time.Minute)
+		f.requireStates("mirroring")
+		trusted.Store(true)
+		f.wait(2 * pollInterval)
+		f.requireStates("stale")
 	})
 }

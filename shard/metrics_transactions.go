@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/streamhouse/streamhouse/internal/sampling"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
@@ -33,6 +34,9 @@ type transactionMetrics struct {
 
 	mu  sync.Mutex
 	led map[*Shard]bool
+	// times keeps a clock that was ahead from hiding a transaction that hangs.
+	times   storedtime.Corrector[struct{}]
+	sweptAt time.Time
 }
 
 func newTransactionMetrics(reg prometheus.Registerer, node *Metrics) *transactionMetrics {
@@ -103,6 +107,17 @@ func (m *transactionMetrics) leaders() []*Shard {
 	return slices.DeleteFunc(shards, func(s *Shard) bool { return !s.Serves() })
 }
 
+// age returns the time since a stored time.
+func (m *transactionMetrics) age(storedMs int64) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.sweptAt) > time.Hour { // Several readers share the times, and each has its own interval.
+		m.times.Sweep()
+		m.sweptAt = time.Now()
+	}
+	return time.Since(time.UnixMilli(m.times.Correct(struct{}{}, storedMs)))
+}
+
 // Describe implements prometheus.Collector.
 func (m *transactionMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{m.open, m.undelivered, m.overdue, m.usage} {
@@ -121,7 +136,7 @@ func (m *transactionMetrics) Collect(ch chan<- prometheus.Metric) {
 		if err != nil {
 			continue // the term has just ended
 		}
-		backlog, load, shard := measureBacklog(states, now), s.TransactionLoad(), strconv.FormatUint(uint64(s.cfg.Shard), 10)
+		backlog, load, shard := measureBacklog(states, m.age), s.TransactionLoad(), strconv.FormatUint(uint64(s.cfg.Shard), 10)
 		open += backlog.open
 		gauge(m.undelivered, backlog.undelivered.Seconds(), shard)
 		gauge(m.overdue, max(backlog.overdue, s.fsm.observer.longestUnresolved(now)).Seconds(), shard)
@@ -140,16 +155,16 @@ type coordinatorBacklog struct {
 }
 
 // measureBacklog measures each open transaction against its own timeout, so a long timeout is never overdue early.
-func measureBacklog(states []txn.State, now time.Time) (b coordinatorBacklog) {
+func measureBacklog(states []txn.State, age func(storedMs int64) time.Duration) (b coordinatorBacklog) {
 	for i := range states {
 		s := &states[i]
 		b.weight += txn.Weight(s.ID)
 		if s.Open {
 			b.open++
-			b.overdue = max(b.overdue, now.Sub(time.UnixMilli(s.StartedMs+int64(s.TimeoutMs))))
+			b.overdue = max(b.overdue, age(s.StartedMs)-time.Duration(s.TimeoutMs)*time.Millisecond)
 		}
 		if len(s.Undelivered) > 0 {
-			b.undelivered = max(b.undelivered, now.Sub(time.UnixMilli(s.Undelivered[0].TimeMs)))
+			b.undelivered = max(b.undelivered, age(s.Undelivered[0].TimeMs))
 		}
 	}
 	return b
@@ -179,13 +194,13 @@ func (c oldestOpenCollector) Sample(add sampling.AddFunc) {
 
 // ages returns the age of the oldest open part by topic label. It omits the topics without one.
 func (c oldestOpenCollector) ages() map[string]time.Duration {
-	ages, now := make(map[string]time.Duration), time.Now()
+	ages := make(map[string]time.Duration)
 	for _, s := range c.m.leaders() {
 		view := s.cfg.Metadata.View()
 		for _, p := range s.OpenParts(nil) {
 			if topic, _, ok := view.PartitionName(p.PartitionID); ok && p.Group == "" {
 				label := c.m.node.filter.Label(topic)
-				ages[label] = max(ages[label], now.Sub(time.UnixMilli(p.SinceMs)))
+				ages[label] = max(ages[label], c.m.age(p.SinceMs))
 			}
 		}
 	}

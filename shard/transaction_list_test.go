@@ -2,6 +2,7 @@ package shard
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -27,10 +28,17 @@ func TestTransactionPagesCoverEveryIDOnce(t *testing.T) {
 
 func TestTransactionIsOverdueOnlyAfterItsOwnTimeout(t *testing.T) {
 	t.Parallel()
-	start := time.UnixMilli(1_700_000_000_000)
-	flink := []txn.State{{Open: true, StartedMs: start.UnixMilli(), TimeoutMs: 3_600_000}}
-	require.Equal(t, coordinatorBacklog{open: 1, weight: 1}, measureBacklog(flink, start.Add(59*time.Minute)))
-	require.Equal(t, coordinatorBacklog{open: 1, weight: 1, overdue: 2 * time.Minute}, measureBacklog(flink, start.Add(62*time.Minute)))
+	for _, clockAhead := range []time.Duration{0, 720 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			m := new(transactionMetrics)
+			flink := []txn.State{{Open: true, StartedMs: time.Now().Add(clockAhead).UnixMilli(), TimeoutMs: 3_600_000}}
+			for range 2 {
+				require.Equal(t, coordinatorBacklog{open: 1, weight: 1}, measureBacklog(flink, m.age))
+				<-time.After(31 * time.Minute)
+			}
+			require.Equal(t, coordinatorBacklog{open: 1, weight: 1, overdue: 2 * time.Minute}, measureBacklog(flink, m.age))
+		})
+	}
 }
 
 func TestOnlyTheProposerCountsADecision(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -62,7 +63,8 @@ func (f *bootstrapper) resolveRejection(err error) error {
 	// A leader of an older version rejects the node without naming a field or the registered incarnation. Without
 	// node.json, the next start generates an incarnation from the clock again.
 	r, ok := errors.AsType[*fsm.Rejection](err)
-	if ok && r.Reason == reason.WrongNodeState && r.Field == "" && identity.Get().ClusterID == "" && checkNoLogs(identity.dir) == nil {
+	outdated := ok && r.Reason == reason.WrongNodeState && r.Field == "" && strings.Contains(r.Message, "newer data directory")
+	if outdated && identity.Get().ClusterID == "" && checkNoLogs(identity.dir) == nil {
 		return errors.Join(
 			fmt.Errorf("%w; this node's clock dated its data directory %s; if that is wrong, correct the clock and start the node again",
 				err, creationTime(identity.Get().Incarnation)),

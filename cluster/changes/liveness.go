@@ -86,7 +86,7 @@ func (l *Liveness) update(members []gossip.Member, view *fsm.View, hasLeader boo
 		case !wasUp && up:
 			e = p.upEvent(id)
 			p.downSince = time.Time{}
-		case up && p.startedMs != 0 && m.StartedMs > p.startedMs: // the node was back before gossip missed it
+		case up && p.startedMs != 0 && m.StartedMs != 0 && m.StartedMs != p.startedMs: // the node was back before gossip missed it
 			e = events.Event{Severity: events.Warning, Key: fmt.Sprintf("restarted/%s/%d", id, m.StartedMs), Message: fmt.Sprintf(
 				"Node %s restarted, and %s received no announcement of a shutdown. It has probably crashed or been killed.", id, events.Witnesses)}
 		}

@@ -116,14 +116,14 @@ const minBackups = 3
 // a time in the future is old if a later one is.
 func oldBackups(all []backup, grace time.Duration, now time.Time) []backup {
 	n := 0
-	for i, b := range all[:max(len(all)-minBackups, 0)] {
+	for i, b := range all {
 		if age := now.Sub(b.ModTime); age > grace {
 			n = i + 1
 		} else if age >= 0 {
 			break
 		}
 	}
-	return all[:n]
+	return all[:min(n, max(len(all)-minBackups, 0))]
 }
 
 // removeOld deletes the old backups under a prefix.

@@ -18,6 +18,9 @@ func TestBackupFromTheFutureIsDeletedWithALaterOne(t *testing.T) {
 	}
 	require.Equal(t, all[:2], oldBackups(all, time.Hour, now))
 	require.Empty(t, oldBackups(all, 3*time.Hour, now))
+
+	all[3].ModTime = all[2].ModTime
+	require.Equal(t, all[:4], oldBackups(all, time.Hour, now), "only the backups that are kept anyway have correct times")
 }
 
 func TestSchemaDeletedInTheFutureIsPurged(t *testing.T) {

@@ -2,6 +2,7 @@ package merge
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,4 +17,17 @@ func TestExpiredTombstonesFromTheFutureAreDue(t *testing.T) {
 	require.Equal(t, CompactionClean, defaultPolicy.compactionOf(part, now.UnixMilli()).State)
 	part.Tombstones.Expired = true
 	require.Equal(t, CompactionDue, defaultPolicy.compactionOf(part, now.UnixMilli()).State)
+}
+
+func TestUploadFromTheFutureMeetsTheMaximumLag(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
+		id := f.createCompacted("quiet", 1, fsm.ConfigMinDirtyRatio, "1", fsm.ConfigMaxCompactionLag, "7200000")[0]
+		f.skew = 30 * day
+		f.upload(batches{id: keyed("a=1", "a=2")})
+		f.skew = 0
+		f.advance(2 * time.Hour)
+		f.compact()
+		require.Len(t, f.stored(id), 1)
+	})
 }
