@@ -231,8 +231,12 @@ func (a *Assessor) describe(state *State, peers []Peer) {
 	var figures Figures
 	for sign := range signCount {
 		own, limit := &a.history[sign], a.limits[sign]
-		if v := own.pessimistic(); v > 0 {
-			figures[sign] = max(coarse(v), limit/margin) // Smaller values make no difference to any rule.
+		// Values below these minimums make no difference to any rule.
+		switch v := own.pessimistic(); {
+		case heavyLoad[sign] > 0:
+			figures[sign] = max(coarse(v, loadBits), heavyLoad[sign]/2)
+		case v > 0:
+			figures[sign] = max(coarse(v, delayBits), limit/margin)
 		}
 		if limit == 0 {
 			continue

@@ -58,6 +58,20 @@ func TestLoadHidesNoFault(t *testing.T) {
 	}
 }
 
+// As a cluster's traffic grows, one link is full first. Moving its leaders would fill the others too.
+func TestFullLinkBesideNearlyFullOnesIsNoFault(t *testing.T) {
+	for full := uint32(1000); full < 1_000_000; full += full / 7 {
+		m := newModel()
+		m.run(60, func(node int) Sample {
+			if node > 0 {
+				return Sample{Figures: Figures{SentKiB: full * 85 / 100}}
+			}
+			return Sample{Figures: Figures{SentKiB: full, BestLink: 300, WorstLink: 300, Commit: 600}}
+		})
+		require.Zero(t, m.blamed, "%d KiB/s", full)
+	}
+}
+
 func TestOneKindOfLoadHidesNoFaultOfAnotherResource(t *testing.T) {
 	m := newModel()
 	m.run(7, only(0, Sample{Figures: Figures{SentKiB: 90_000, CPUTime: 900, DiskWrite: 300, Commit: 300}}))

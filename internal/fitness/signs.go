@@ -92,8 +92,12 @@ func (s *series) pessimistic() uint32 {
 	return max(s.current(), s.highest(2, recentTicks, recentTicks), s.highest(4, historyTicks, historyTicks))
 }
 
-// coarse rounds up to two significant bits, so that noise rarely changes what a node announces.
-func coarse(v uint32) uint32 {
-	step := uint32(1) << max(bits.Len32(v)-2, 0)
+// The significant bits of the figures that a node announces. Delays are compared with a wide margin. Loads are not, and
+// a peer whose link is two thirds full must not seem to carry as much as a full one.
+const delayBits, loadBits = 2, 4
+
+// coarse rounds up to some significant bits, so that noise rarely changes what a node announces.
+func coarse(v uint32, significant int) uint32 {
+	step := uint32(1) << max(bits.Len32(v)-significant, 0)
 	return (v + step - 1) / step * step
 }

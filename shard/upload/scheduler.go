@@ -55,8 +55,8 @@ type Request struct {
 //  3. It grows, and never halves, while the shards upload less than catchUpFactor times the records that arrive.
 //
 // Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and
-// does not wait for uploads that hang. The exception is a rate limit, which the uploads in flight share equally. Mirrors
-// and merges then start only while no shard has an upload, because a full log would reject writes.
+// does not wait for uploads that hang. The exception is a rate limit, which the uploads in flight share equally.
+// Mirrors and merges then start only while no shard has an upload, because a full log would reject writes.
 //
 // A rate that follows the commits was rejected. It needs the capacity of the link, which TCP finds by itself,
 // and it would stop the uploads whenever something else slows down the commits.
