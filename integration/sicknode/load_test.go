@@ -38,7 +38,9 @@ var (
 	readersExhaustCPURow = row{
 		name: "readers-exhaust-cpu", situation: "All nodes have the same CPU limit, and consumers of one partition exhaust that of n1.",
 		prepare:      exhaustCPU,
-		keepsLeaders: true, busy: "it reaches its container's CPU limit", hold: loadHold, tolerated: overloadAlerts,
+		keepsLeaders: true, busy: "it reaches its container's CPU limit", hold: loadHold,
+		// This cluster sends so few requests to the store that one timeout on the throttled node makes the alert pending.
+		tolerated: slices.Concat(overloadAlerts, []string{"S3ErrorRatioHigh"}),
 	}
 	cpuLimitRow = row{
 		name: "cpu-limit", situation: "The container of n1 has less CPU time than its share of the writes needs.", inject: limitCPU,
