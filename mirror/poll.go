@@ -41,7 +41,8 @@ func (s *supervisor) poll(ctx context.Context, all selection) time.Duration {
 	}
 	s.noteSource(start, err, isActive(all.mirror))
 	stops, saves := s.track(polled, offsets, err, start.UnixMilli())
-	// A clock that has jumped ahead makes every busy topic look stale. One that really is stays so until the next poll.
+	// A clock that has jumped ahead makes every busy topic look stale. Waiting gives the operator time to correct it,
+	// and a topic that really is stale stays so.
 	if len(stops) > 0 && (s.cfg.CheckClock == nil || s.cfg.CheckClock(ctx) == nil) {
 		s.stopTopics(ctx, all.view, stops)
 	}

@@ -20,7 +20,7 @@ func (m *Monitor) probeStore(ctx context.Context) {
 		failing, uploadBytes := m.cfg.StoreFailing()
 		if len(m.peers()) > 0 && (failed || failing || m.anyNode(fitness.State.DoubtsStore)) {
 			result[fitness.StoreProbe], result[fitness.FailedUploadKiB] = 1, uint32((uploadBytes+1023)>>10)
-			limit := m.cfg.Gossip.Fitness(m.cfg.NodeID).StoreLimit()
+			start, limit := time.Now(), m.cfg.Gossip.Fitness(m.cfg.NodeID).StoreLimit()
 			timedOut, err := m.tryStore(ctx, result[fitness.FailedUploadKiB], limit)
 			failed = err != nil
 			own := m.cfg.Gossip.Fitness(m.cfg.NodeID)
@@ -29,6 +29,8 @@ func (m *Monitor) probeStore(ctx context.Context) {
 				result = fitness.Figures{}
 			case failed:
 				result.Observe(fitness.StoreProbe, fitness.StoreTimeout)
+			case limit > fitness.StoreTimeout && time.Since(start) >= fitness.StoreTimeout:
+				result = fitness.Figures{} // Such a success must not count against the peers, which have less time.
 			}
 		}
 		m.mu.Lock()

@@ -142,7 +142,10 @@ func measureDirty(p partition, nowMs int64) dirtyPart {
 			if d.tooYoung = config.MinLagMs > 0; d.tooYoung {
 				continue
 			}
-			firstMs, lastMs = 1, nowMs-maxClockSkewMs // An early pass is harmless, but a late one misses the maximum lag.
+			firstMs, lastMs = nowMs-maxClockSkewMs, nowMs-maxClockSkewMs
+			if config.MaxLagMs < nowMs { // An early pass is harmless, but a late one misses the maximum lag.
+				firstMs = min(firstMs, nowMs-config.MaxLagMs)
+			}
 		}
 		cleanableMs := after(lastMs, config.MinLagMs)
 		if d.tooYoung = cleanableMs > nowMs; d.tooYoung {

@@ -26,6 +26,9 @@ const (
 	// An upload has shared a full link if it reaches less than fullLinkShare of the best recent speed, which each upload
 	// multiplies by speedDecay.
 	fullLinkShare, speedDecay = 0.75, 0.98
+	// shardsFirstFor is the longest that a writer's oldest upload leaves a rate limit to the shards. Their uploads may
+	// overlap forever without exhausting it.
+	shardsFirstFor = 5 * time.Second
 	// recheckInterval is how often a writer's oldest upload checks whether it must still wait.
 	recheckInterval = 50 * time.Millisecond
 )
@@ -55,8 +58,8 @@ type Request struct {
 //  3. It grows, and never halves, while the shards upload less than catchUpFactor times the records that arrive.
 //
 // Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and
-// does not wait for uploads that hang. The exception is a rate limit, which the uploads in flight share equally.
-// Mirrors and merges then start only while no shard has an upload, because a full log would reject writes.
+// does not wait for uploads that hang. The uploads in flight share a rate limit equally, so mirrors and merges then
+// also wait for the shards, whose full logs would reject writes.
 //
 // A rate that follows the commits was rejected. It needs the capacity of the link, which TCP finds by itself,
 // and it would stop the uploads whenever something else slows down the commits.
@@ -97,6 +100,7 @@ type traffic struct{ committed, uploaded int64 }
 type ticket struct {
 	Request
 
+	queued   time.Time
 	oldest   bool          // whether it is its writer's oldest upload
 	admitted chan struct{} // closed when the fields below are set
 	start    time.Time
@@ -120,7 +124,7 @@ func NewScheduler(bytesPerSecond int64, reg prometheus.Registerer) *Scheduler {
 func (s *Scheduler) Put(ctx context.Context, r Request, put func(context.Context) error) (err error) {
 	waited := func() time.Duration { return 0 }
 	if s != nil {
-		t := &ticket{Request: r, admitted: make(chan struct{})}
+		t := &ticket{Request: r, queued: time.Now(), admitted: make(chan struct{})}
 		defer func() { s.finish(t, waited(), err) }()
 		if err := s.await(ctx, t); err != nil {
 			return err
@@ -264,7 +268,7 @@ func (s *Scheduler) expectedLocked(bytes int64) time.Duration {
 
 func (s *Scheduler) mayStartLocked(t *ticket) bool {
 	stalled := s.active > 0 && time.Since(s.progressAt) >= max(stallTimeout, 2*s.lastTook)
-	if s.rateLimit != nil && !t.Backlog && s.backlogUploads > 0 && !stalled {
+	if s.rateLimit != nil && !t.Backlog && s.backlogUploads > 0 && (!t.oldest || time.Since(t.queued) < shardsFirstFor) {
 		return false
 	}
 	if t.oldest {

@@ -338,16 +338,19 @@ func TestLastConnectionPausesWhileCommitsAreSlow(t *testing.T) {
 }
 
 func TestShardsGoFirstUnderARateLimit(t *testing.T) {
-	for limit, want := range map[int64]time.Duration{0: 0, 1 << 20: 2 * time.Second} {
+	for _, c := range []struct {
+		limit       int64
+		took, waits time.Duration
+	}{{0, 2 * time.Second, 0}, {1 << 20, 2 * time.Second, 2 * time.Second}, {1 << 20, time.Minute, shardsFirstFor}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, start := NewScheduler(limit, nil), time.Now()
+			s, start := NewScheduler(c.limit, nil), time.Now()
 			var wg sync.WaitGroup
 			wg.Go(func() {
-				assert.NoError(t, s.Put(t.Context(), Request{Backlog: true}, func(ctx context.Context) error { return pause.For(ctx, 2*time.Second) }))
+				assert.NoError(t, s.Put(t.Context(), Request{Backlog: true}, func(ctx context.Context) error { return pause.For(ctx, c.took) }))
 			})
 			synctest.Wait()
 			require.NoError(t, s.Put(t.Context(), Request{}, func(context.Context) error { return nil }))
-			require.Equal(t, want, time.Since(start))
+			require.Equal(t, c.waits, time.Since(start))
 			wg.Wait()
 		})
 	}

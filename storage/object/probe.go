@@ -42,9 +42,8 @@ func ProbeAccess(ctx context.Context, b Bucket, nodeID string, sizeBytes int, re
 	if err := put(ctx, b, name, body); err != nil && !errors.Is(err, ErrExists) {
 		return fmt.Errorf("cannot write to the object store: %w", err)
 	}
-	_, err := probeRead(ctx, b, name, 0, minAccessProbeBytes)
-	_ = b.Delete(ctx, name) // At most one object remains for each node, until its next probe.
-	if err != nil || records == "" {
+	defer func() { _ = b.Delete(ctx, name) }() // At most one object remains for each node, until its next probe.
+	if _, err := probeRead(ctx, b, name, 0, minAccessProbeBytes); err != nil || records == "" {
 		return err
 	}
 	if _, err := probeRead(ctx, b, records, 0, minAccessProbeBytes); !responded(err) { // It may have been deleted.
