@@ -148,6 +148,23 @@ func TestSessionExpiresWithoutResponses(t *testing.T) {
 	})
 }
 
+// Another member may get the partitions as soon as the session has expired, even if a heartbeat is still being retried.
+func TestIdleMemberReportsTheLossWhenItsSessionExpires(t *testing.T) {
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		const session = 3 * time.Second
+		var disconnected atomic.Bool
+		f.before(onMethods(failWhile(&disconnected, clienttest.Break()), "GroupHeartbeat"))
+		f.fill(t, 1, 5)
+		r, callbacks := f.member(t, client.ConsumerConfig{SessionTimeout: session, ManualCommit: true})
+		poll(t, r, 5)
+		callbacks.take()
+		disconnected.Store(true)
+		requireIdle(t, r, session+time.Millisecond)
+		require.Equal(t, []string{"lost t/0"}, callbacks.take())
+		disconnected.Store(false)
+	})
+}
+
 func TestMemberChurn(t *testing.T) {
 	const partitions, records = 6, 200
 	f := newFixture(t, partitions)

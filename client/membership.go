@@ -56,6 +56,13 @@ func (r *Consumer) runHeartbeats() {
 	m := r.member
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	// A heartbeat that hangs must not delay the loss of the partitions, because the coordinator reassigns them on time.
+	expiry := time.AfterFunc(r.cfg.SessionTimeout, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.checkExpiredLocked()
+	})
+	defer expiry.Stop()
 	for tries := 0; ; {
 		select {
 		case <-timer.C:
@@ -68,6 +75,7 @@ func (r *Consumer) runHeartbeats() {
 			var err error
 			if wait, err = r.heartbeat(); err == nil {
 				tries = 0
+				expiry.Reset(r.untilSessionExpires())
 			} else {
 				tries++
 				wait = max(backoffAfter(tries), retryDelay(err))
@@ -76,6 +84,13 @@ func (r *Consumer) runHeartbeats() {
 		}
 		timer.Reset(wait)
 	}
+}
+
+// untilSessionExpires returns the time left until the coordinator may expire the session.
+func (r *Consumer) untilSessionExpires() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Until(r.member.lastHeartbeat.Add(r.cfg.SessionTimeout))
 }
 
 // untilPollDeadline returns the time left until MaxPollInterval expires.
