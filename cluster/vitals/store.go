@@ -19,19 +19,8 @@ func (m *Monitor) probeStore(ctx context.Context) {
 		var result fitness.Figures
 		failing, uploadBytes := m.cfg.StoreFailing()
 		if len(m.peers()) > 0 && (failed || failing || m.anyNode(fitness.State.DoubtsStore)) {
-			result[fitness.StoreProbe], result[fitness.FailedUploadKiB] = 1, uint32((uploadBytes+1023)>>10)
-			start, limit := time.Now(), m.cfg.Gossip.Fitness(m.cfg.NodeID).StoreLimit()
-			timedOut, err := m.tryStore(ctx, result[fitness.FailedUploadKiB], limit)
-			failed = err != nil
-			own := m.cfg.Gossip.Fitness(m.cfg.NodeID)
-			switch {
-			case timedOut && own.StoreLimit() > limit && !own.Faults.Has(fitness.StoreUnavailable): // The node has become busy.
-				result = fitness.Figures{}
-			case failed:
-				result.Observe(fitness.StoreProbe, fitness.StoreTimeout)
-			case limit > fitness.StoreTimeout && time.Since(start) >= fitness.StoreTimeout:
-				result = fitness.Figures{} // Such a success must not count against the peers, which have less time.
-			}
+			p := m.tryStore(ctx, uint32((uploadBytes+1023)>>10))
+			result, failed = p.figures(m.cfg.Gossip.Fitness(m.cfg.NodeID)), p.failed
 		}
 		m.mu.Lock()
 		m.store = result
@@ -39,13 +28,40 @@ func (m *Monitor) probeStore(ctx context.Context) {
 	}
 }
 
+// storeProbe is a finished probe of the object store.
+type storeProbe struct {
+	failedUploadKiB  uint32 // the size from which this node's own uploads fail, or 0
+	took, limit      time.Duration
+	failed, timedOut bool
+}
+
 // tryStore probes with the largest size that fails on any node, because a gateway may reject only large uploads.
-func (m *Monitor) tryStore(ctx context.Context, kiB uint32, limit time.Duration) (timedOut bool, err error) {
+func (m *Monitor) tryStore(ctx context.Context, failedUploadKiB uint32) storeProbe {
+	kiB := failedUploadKiB
 	for _, p := range m.cfg.Gossip.Members() {
 		kiB = max(kiB, p.Fitness().Figures[fitness.FailedUploadKiB])
 	}
+	start, limit := time.Now(), m.cfg.Gossip.Fitness(m.cfg.NodeID).StoreLimit()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = object.ProbeAccess(ctx, m.cfg.Bucket, m.cfg.NodeID, int(kiB)<<10, m.cfg.NewestObject())
-	return err != nil && ctx.Err() != nil, err
+	failed := object.ProbeAccess(ctx, m.cfg.Bucket, m.cfg.NodeID, int(kiB)<<10, m.cfg.NewestObject()) != nil
+	return storeProbe{
+		failedUploadKiB: failedUploadKiB, took: time.Since(start), limit: limit, failed: failed, timedOut: failed && ctx.Err() != nil,
+	}
+}
+
+// figures returns what a node in the state own announces about the probe. A congested node has a longer limit than its
+// peers, so it announces nothing if the limit alone may have decided the result: a timeout would count against a node
+// that has only become busy, and a late success would count against the peers.
+func (p storeProbe) figures(own fitness.State) (result fitness.Figures) {
+	becameBusy := p.timedOut && own.StoreLimit() > p.limit && !own.Faults.Has(fitness.StoreUnavailable)
+	lateSuccess := !p.failed && p.limit > fitness.StoreTimeout && p.took >= fitness.StoreTimeout
+	if becameBusy || lateSuccess {
+		return result
+	}
+	result[fitness.StoreProbe], result[fitness.FailedUploadKiB] = 1, p.failedUploadKiB
+	if p.failed {
+		result.Observe(fitness.StoreProbe, fitness.StoreTimeout)
+	}
+	return result
 }

@@ -208,8 +208,8 @@ func (s *Scheduler) slowLocked() bool {
 
 // await blocks until t is admitted or ctx is done.
 func (s *Scheduler) await(ctx context.Context, t *ticket) error {
-	start, after := time.Now(), t.After
-	defer func() { s.metrics.connectionWait.Add(time.Since(start).Seconds()) }()
+	defer func() { s.metrics.connectionWait.Add(time.Since(t.queued).Seconds()) }()
+	after := t.After
 	s.mu.Lock()
 	s.reduced = s.reduced && (len(s.waiting) > 0 || !s.settledLocked())
 	if s.waiting = append(s.waiting, t); t.Backlog {
