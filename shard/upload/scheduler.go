@@ -26,8 +26,8 @@ const (
 	// An upload has shared a full link if it reaches less than fullLinkShare of the best recent speed, which each upload
 	// multiplies by speedDecay.
 	fullLinkShare, speedDecay = 0.75, 0.98
-	// shardsFirstFor is the longest that a writer's oldest upload leaves a rate limit to the shards. Their uploads may
-	// overlap forever without exhausting it.
+	// shardsFirstFor is how long the shards have a rate limit to themselves before one other upload joins them. Their
+	// uploads may overlap forever without exhausting it.
 	shardsFirstFor = 5 * time.Second
 	// recheckInterval is how often a writer's oldest upload checks whether it must still wait.
 	recheckInterval = 50 * time.Millisecond
@@ -72,6 +72,9 @@ type Scheduler struct {
 	waiting       []*ticket // oldest first
 	// backlogUploads counts the uploads with Request.Backlog that are waiting or in flight.
 	backlogUploads int
+	// otherUploads counts the uploads without it that are in flight, and otherEndedAt is when one last ended.
+	otherUploads int
+	otherEndedAt time.Time
 	// progressAt is when an upload last succeeded, or started while none was in flight. lastTook is how long the last
 	// successful one took.
 	progressAt time.Time
@@ -252,6 +255,9 @@ func (s *Scheduler) admitLocked() {
 			if s.active++; s.active == 1 {
 				s.progressAt = t.start
 			}
+			if !t.Backlog {
+				s.otherUploads++
+			}
 			close(t.admitted)
 			return true
 		})
@@ -268,7 +274,7 @@ func (s *Scheduler) expectedLocked(bytes int64) time.Duration {
 
 func (s *Scheduler) mayStartLocked(t *ticket) bool {
 	stalled := s.active > 0 && time.Since(s.progressAt) >= max(stallTimeout, 2*s.lastTook)
-	if s.rateLimit != nil && !t.Backlog && s.backlogUploads > 0 && (!t.oldest || time.Since(t.queued) < shardsFirstFor) {
+	if s.rateLimit != nil && !t.Backlog && s.backlogUploads > 0 && !s.mayJoinShardsLocked(t) {
 		return false
 	}
 	if t.oldest {
@@ -276,6 +282,12 @@ func (s *Scheduler) mayStartLocked(t *ticket) bool {
 	}
 	// Uploads that pile up at a store that hangs would all resume at the same moment.
 	return s.active < s.limit && !stalled
+}
+
+// mayJoinShardsLocked reports whether an upload of a mirror or merge has left a rate limit to the shards for long enough.
+// Such uploads take turns, so that the shards' share does not depend on the number of mirrors.
+func (s *Scheduler) mayJoinShardsLocked(t *ticket) bool {
+	return t.oldest && s.otherUploads == 0 && min(time.Since(t.queued), time.Since(s.otherEndedAt)) >= shardsFirstFor
 }
 
 // finish removes t, which may not have started. limited is how long it has waited for the rate limit.
@@ -291,7 +303,9 @@ func (s *Scheduler) finish(t *ticket, limited time.Duration, err error) {
 		s.waiting = slices.DeleteFunc(s.waiting, func(other *ticket) bool { return other == t })
 		return
 	}
-	s.active--
+	if s.active--; !t.Backlog {
+		s.otherUploads, s.otherEndedAt = s.otherUploads-1, time.Now()
+	}
 	took := time.Since(t.start)
 	speed := float64(t.Bytes) / max(took, time.Millisecond).Seconds()
 	if err == nil {

@@ -355,3 +355,28 @@ func TestShardsGoFirstUnderARateLimit(t *testing.T) {
 		})
 	}
 }
+
+func TestMirrorsTakeTurnsBesideTheShards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const took = 3 * time.Second
+		s, start := NewScheduler(1<<20, nil), time.Now()
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			assert.NoError(t, s.Put(t.Context(), Request{Backlog: true}, func(ctx context.Context) error { return pause.For(ctx, time.Minute) }))
+		})
+		synctest.Wait()
+		started := make(chan time.Duration, 3)
+		for range cap(started) {
+			wg.Go(func() {
+				assert.NoError(t, s.Put(t.Context(), Request{}, func(ctx context.Context) error {
+					started <- time.Since(start)
+					return pause.For(ctx, took)
+				}))
+			})
+		}
+		wg.Wait()
+		for turn := range time.Duration(cap(started)) {
+			require.Equal(t, shardsFirstFor+turn*(took+shardsFirstFor), <-started)
+		}
+	})
+}
