@@ -126,8 +126,16 @@ func (d *dirtyPart) ratio() float64 { return float64(d.bytes) / float64(max(d.by
 func measureDirty(p partition, nowMs int64) dirtyPart {
 	config := p.rules.compaction
 	d := dirtyPart{end: p.CompactedEnd, oldestMs: math.MaxInt64}
+	credibleMs := int64(1) // the last time before the segment that is not in the future
+	if p.rules.createdMs <= nowMs {
+		credibleMs = max(credibleMs, p.rules.createdMs)
+	}
 	for i := range p.Segments {
 		s := &p.Segments[i]
+		firstMs, lastMs := s.UploadTimes()
+		if lastMs <= nowMs {
+			credibleMs = max(credibleMs, lastMs)
+		}
 		if s.EndOffset <= p.CompactedEnd || fsm.IsLost(s.Object) {
 			d.cleanBytes += int64(s.SizeBytes)
 			continue
@@ -135,17 +143,13 @@ func measureDirty(p partition, nowMs int64) dirtyPart {
 		if d.unstable = s.EndOffset > p.StableEnd(); d.unstable {
 			break
 		}
-		firstMs, lastMs := s.UploadTimes()
 		// An upload from a node with a wrong clock must not hold back the rest of the partition. Its age is unknown, so a
 		// minimum lag protects it until a later segment is old enough.
 		if lastMs > nowMs+maxClockSkewMs {
 			if d.tooYoung = config.MinLagMs > 0; d.tooYoung {
 				continue
 			}
-			firstMs, lastMs = nowMs-maxClockSkewMs, nowMs-maxClockSkewMs
-			if config.MaxLagMs < nowMs { // An early pass is harmless, but a late one misses the maximum lag.
-				firstMs = min(firstMs, nowMs-config.MaxLagMs)
-			}
+			firstMs, lastMs = credibleMs, credibleMs // An early pass is harmless, but a late one misses the maximum lag.
 		}
 		cleanableMs := after(lastMs, config.MinLagMs)
 		if d.tooYoung = cleanableMs > nowMs; d.tooYoung {

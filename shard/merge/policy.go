@@ -82,6 +82,7 @@ func (p Policy) settleMs() int64 { return p.ObjectGrace.Milliseconds() / 4 }
 // topicRules is what the planner needs to know about a topic.
 type topicRules struct {
 	name       string
+	createdMs  int64
 	compaction fsm.CompactionConfig
 	compacts   bool
 	// maxSpanMs limits the time between the first and the last upload of a merged segment, and maxBytes limits its size.
@@ -98,7 +99,7 @@ type lifetime struct {
 }
 
 func rulesOf(t *fsm.Topic) *topicRules {
-	r := &topicRules{name: t.Name, maxSpanMs: math.MaxInt64, maxBytes: math.MaxInt64}
+	r := &topicRules{name: t.Name, createdMs: t.CreatedMs, maxSpanMs: math.MaxInt64, maxBytes: math.MaxInt64}
 	r.compaction, r.compacts = t.CompactionConfig()
 	c := t.EffectiveConfig()
 	if c.RetentionMs != fsm.Unlimited {
