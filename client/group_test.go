@@ -165,6 +165,60 @@ func TestIdleMemberReportsTheLossWhenItsSessionExpires(t *testing.T) {
 	})
 }
 
+func TestLateLeaveSparesTheRejoinedMember(t *testing.T) {
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		release := make(chan struct{})
+		var leaves atomic.Int32
+		var disconnected atomic.Bool
+		f.before(func(method string) error {
+			if method == "LeaveGroup" && leaves.Add(1) == 1 {
+				<-release
+			}
+			if method == "GroupHeartbeat" && disconnected.Load() {
+				return clienttest.Break()
+			}
+			return nil
+		})
+		f.fill(t, 1, 5)
+		cfg := client.ConsumerConfig{SessionTimeout: 3 * time.Second, MaxPollInterval: 5 * time.Second, ManualCommit: true}
+		r, callbacks := f.member(t, cfg)
+		poll(t, r, 5)
+		disconnected.Store(true) // The session expires first, so the member leaves without an epoch.
+		require.Eventually(t, func() bool { return leaves.Load() > 1 }, time.Minute, time.Millisecond)
+		disconnected.Store(false)
+		_, err := r.Poll(t.Context())
+		require.ErrorIs(t, err, client.ErrMaxPollInterval)
+		poll(t, r, 5)
+		callbacks.take()
+		close(release)
+		requireIdle(t, r, 4*time.Second)
+		require.Empty(t, callbacks.take())
+	})
+}
+
+func TestLossDuringACallbackPrecedesTheNextAssignment(t *testing.T) {
+	testVirtual(t, 2, func(t *testing.T, f *fixture) {
+		var events []string
+		note := func(event string) func(context.Context, []client.TopicPartition) {
+			return func(context.Context, []client.TopicPartition) { events = append(events, event) }
+		}
+		second, _ := f.member(t, client.ConsumerConfig{})
+		loseAndRejoin := sync.OnceFunc(func() {
+			require.NoError(t, second.Close(t.Context()))
+			f.cluster.Expire("g")
+			require.Eventually(t, func() bool { return len(f.cluster.Members("g")) == 1 }, time.Minute, time.Second)
+		})
+		first := f.consumer(t, client.ConsumerConfig{
+			Group: "g", Topics: []string{"t"}, ManualCommit: true, OnAssigned: note("assigned"), OnLost: note("lost"),
+			OnRevoked: func(context.Context, []client.TopicPartition) { loseAndRejoin() },
+		})
+		pollUntil(t, first, func() bool { return len(events) == 1 })
+		requireIdle(t, second, time.Second) // Its first Poll joins the group.
+		pollUntil(t, first, func() bool { return len(events) == 3 })
+		require.Equal(t, []string{"assigned", "lost", "assigned"}, events)
+	})
+}
+
 func TestMemberChurn(t *testing.T) {
 	const partitions, records = 6, 200
 	f := newFixture(t, partitions)

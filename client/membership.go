@@ -39,8 +39,10 @@ type membership struct {
 }
 
 func newMembership() *membership {
-	return &membership{id: strings.ToLower(ulid.Make().String()), wakeup: newWakeup(), assigned: make(map[TopicPartition]uint64)}
+	return &membership{id: newMemberID(), wakeup: newWakeup(), assigned: make(map[TopicPartition]uint64)}
 }
+
+func newMemberID() string { return strings.ToLower(ulid.Make().String()) }
 
 // resumeLocked lets a member rejoin after Poll has returned ErrMaxPollInterval.
 func (m *membership) resumeLocked() {
@@ -124,6 +126,9 @@ func (r *Consumer) checkPollDeadline() bool {
 	if err := r.leaveGroup(ctx, epoch, false); err != nil {
 		r.c.cfg.Logger.Warn("failed to leave the consumer group; the session will expire instead", "group", r.cfg.Group, "err", err)
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m.id = newMemberID() // A delayed attempt to leave must not remove the member after it has rejoined.
 	return true
 }
 

@@ -149,6 +149,10 @@ func (r *Consumer) runCallback(ctx context.Context, fn func(context.Context, []T
 // addAssigned adds the newly assigned partitions, calls OnAssigned, and starts fetching them.
 func (r *Consumer) addAssigned(ctx context.Context) {
 	r.mu.Lock()
+	if len(r.member.lost) > 0 { // The session expired during a callback, and OnLost must come first.
+		r.mu.Unlock()
+		return
+	}
 	var added []*partition
 	for tp, id := range r.member.assigned {
 		if r.partitions[tp] == nil {

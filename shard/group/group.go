@@ -170,6 +170,11 @@ func (g *Group) CheckUnchanged(h Heartbeat) (result Result, ok bool) {
 		!equalTopics(g.topics, g.subscribedTopics(h.Topics)) {
 		return Result{}, false
 	}
+	// A member that has missed a response learns of new partitions from this one. The log must then have the sequence,
+	// because a delayed copy of h would otherwise release them. Kafka's heartbeats never have the same sequence twice.
+	if !h.Spec.Kafka && len(without(m.assigned, h.Owned)) > 0 {
+		return Result{}, false
+	}
 	if len(m.revoking) > 0 {
 		return m.result(), intersects(m.revoking, h.Owned)
 	}

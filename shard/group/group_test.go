@@ -78,6 +78,28 @@ func TestLostHeartbeatResponse(t *testing.T) {
 	require.Equal(t, first, must(t)(g.Heartbeat(newHeartbeat("a", 1, 4, 1, 2))), "a new attempt")
 }
 
+func TestDelayedCopyOfAHeartbeatReleasesNothing(t *testing.T) {
+	g := &Group{}
+	serve := func(h Heartbeat) Result {
+		if result, unchanged := g.CheckUnchanged(h); unchanged {
+			return result
+		}
+		return must(t)(g.Heartbeat(h))
+	}
+	serve(newHeartbeat("a", 0, 1))
+	serve(newHeartbeat("b", 0, 1))
+	serve(newHeartbeat("a", 1, 2, 1, 2, 3, 4))
+	serve(newHeartbeat("a", 1, 3, 1, 2))
+	serve(newHeartbeat("b", 2, 2)) // The response is lost.
+	delayed := newHeartbeat("b", 2, 3)
+	require.Equal(t, []uint64{3, 4}, serve(delayed).Assigned)
+	serve(newHeartbeat("c", 0, 1))
+	serve(newHeartbeat("d", 0, 1))
+	serve(delayed)
+	require.Empty(t, serve(newHeartbeat("c", 3, 2)).Assigned, "a and b are still reading all partitions")
+	require.Empty(t, serve(newHeartbeat("d", 4, 2)).Assigned)
+}
+
 // A static member that leaves temporarily gets its partitions back under a new member id, without a rebalance.
 func TestStaticMemberRejoins(t *testing.T) {
 	g := &Group{}
