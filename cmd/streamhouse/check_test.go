@@ -73,6 +73,7 @@ func TestCheckFindsAReplicaThatTheNodeCannotUse(t *testing.T) {
 	file := filepath.Join(dir, "shards", "0", "replica", "durable")
 	require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "shards", "lost+found"), 0)) // A mounted volume has one that only root can use.
 	check := func() result { return runWith(t.Context(), "server", "--check", "--node-id", "n1", "--data-dir", dir) }
 	r := check()
 	require.Equal(t, exitOK, r.code, r.stderr)
