@@ -26,8 +26,7 @@ const (
 	// An upload has shared a full link if it reaches less than fullLinkShare of the best recent speed, which each upload
 	// multiplies by speedDecay.
 	fullLinkShare, speedDecay = 0.75, 0.98
-	// shardsFirstFor is how long the shards have a rate limit to themselves before one other upload joins them. Their
-	// uploads may overlap forever without exhausting it.
+	// shardsFirstFor is how long the shards have an exhausted rate limit to themselves before another upload joins them.
 	shardsFirstFor = 5 * time.Second
 	// recheckInterval is how often a writer's oldest upload checks whether it must still wait.
 	recheckInterval = 50 * time.Millisecond
@@ -58,8 +57,8 @@ type Request struct {
 //  3. It grows, and never halves, while the shards upload less than catchUpFactor times the records that arrive.
 //
 // Invariant: every writer makes progress. Its oldest upload waits only under rule 2, goes before all later ones, and
-// does not wait for uploads that hang. The uploads in flight share a rate limit equally, so mirrors and merges then
-// also wait for the shards, whose full logs would reject writes.
+// does not wait for uploads that hang. The uploads in flight share a rate limit equally, so mirrors and merges
+// also wait for the shards while it is exhausted, because a full log would reject writes.
 //
 // A rate that follows the commits was rejected. It needs the capacity of the link, which TCP finds by itself,
 // and it would stop the uploads whenever something else slows down the commits.
@@ -75,6 +74,8 @@ type Scheduler struct {
 	// otherUploads counts the uploads without it that are in flight, and otherEndedAt is when one last ended.
 	otherUploads int
 	otherEndedAt time.Time
+	// rateToSpare means that the rate limit accounted for less than half of the time of a shard's last upload.
+	rateToSpare bool
 	// progressAt is when an upload last succeeded, or started while none was in flight. lastTook is how long the last
 	// successful one took.
 	progressAt time.Time
@@ -274,7 +275,7 @@ func (s *Scheduler) expectedLocked(bytes int64) time.Duration {
 
 func (s *Scheduler) mayStartLocked(t *ticket) bool {
 	stalled := s.active > 0 && time.Since(s.progressAt) >= max(stallTimeout, 2*s.lastTook)
-	if s.rateLimit != nil && !t.Backlog && s.backlogUploads > 0 && !s.mayJoinShardsLocked(t) {
+	if s.rateLimit != nil && !s.rateToSpare && !t.Backlog && s.backlogUploads > 0 && !s.mayJoinShardsLocked(t) {
 		return false
 	}
 	if t.oldest {
@@ -284,7 +285,7 @@ func (s *Scheduler) mayStartLocked(t *ticket) bool {
 	return s.active < s.limit && !stalled
 }
 
-// mayJoinShardsLocked reports whether an upload of a mirror or merge has left a rate limit to the shards for long enough.
+// mayJoinShardsLocked reports whether an upload of a mirror or merge has waited for the shards for long enough.
 // Such uploads take turns, so that the shards' share does not depend on the number of mirrors.
 func (s *Scheduler) mayJoinShardsLocked(t *ticket) bool {
 	return t.oldest && s.otherUploads == 0 && min(time.Since(t.queued), time.Since(s.otherEndedAt)) >= shardsFirstFor
@@ -311,6 +312,9 @@ func (s *Scheduler) finish(t *ticket, limited time.Duration, err error) {
 	if err == nil {
 		s.bestSpeed = max(s.bestSpeed*speedDecay, speed)
 		s.countLocked(t, took)
+	}
+	if t.Backlog {
+		s.rateToSpare = limited < took/2
 	}
 	switch {
 	case errors.Is(err, context.Canceled):

@@ -380,3 +380,20 @@ func TestMirrorsTakeTurnsBesideTheShards(t *testing.T) {
 		}
 	})
 }
+
+func TestMirrorsUseTheRateThatTheShardsLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewScheduler(1<<20, nil)
+		shardUpload := func() {
+			assert.NoError(t, s.Put(t.Context(), Request{Backlog: true}, func(ctx context.Context) error { return pause.For(ctx, time.Second) }))
+		}
+		shardUpload() // It has not waited for the rate limit.
+		var wg sync.WaitGroup
+		wg.Go(shardUpload)
+		synctest.Wait()
+		start := time.Now()
+		require.NoError(t, s.Put(t.Context(), Request{}, func(context.Context) error { return nil }))
+		require.Zero(t, time.Since(start))
+		wg.Wait()
+	})
+}
