@@ -125,6 +125,7 @@ func (r *Consumer) checkPollDeadline() bool {
 	defer cancel()
 	if err := r.leaveGroup(ctx, epoch, false); err != nil {
 		r.c.cfg.Logger.Warn("failed to leave the consumer group; the session will expire instead", "group", r.cfg.Group, "err", err)
+		return true // The old session may still hold the partitions and the instance ID, so the member keeps its ID.
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
