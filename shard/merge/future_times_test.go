@@ -48,7 +48,7 @@ func TestUploadFromTheFutureIsDueSinceAFixedTime(t *testing.T) {
 			f.advance(3 * time.Hour)
 			c := f.compaction(id)
 			require.Equal(t, CompactionDue, c.State)
-			require.WithinDuration(t, start, time.UnixMilli(c.DueSinceMs), time.Minute, "the maximum lag after the previous upload")
+			require.WithinDuration(t, start.Add(2*time.Hour), time.UnixMilli(c.DueSinceMs), time.Minute)
 		}
 	})
 }

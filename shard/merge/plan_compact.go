@@ -127,15 +127,17 @@ func measureDirty(p partition, nowMs int64) dirtyPart {
 	config := p.rules.compaction
 	d := dirtyPart{end: p.CompactedEnd, oldestMs: math.MaxInt64}
 	credibleMs := int64(1) // the last time before the segment that is not in the future
-	if p.rules.createdMs <= nowMs {
-		credibleMs = max(credibleMs, p.rules.createdMs)
+	observe := func(ms int64) {
+		if ms <= nowMs {
+			credibleMs = max(credibleMs, ms)
+		}
 	}
+	observe(p.rules.createdMs)
+	observe(p.CompactedMs)
 	for i := range p.Segments {
 		s := &p.Segments[i]
 		firstMs, lastMs := s.UploadTimes()
-		if lastMs <= nowMs {
-			credibleMs = max(credibleMs, lastMs)
-		}
+		observe(lastMs)
 		if s.EndOffset <= p.CompactedEnd || fsm.IsLost(s.Object) {
 			d.cleanBytes += int64(s.SizeBytes)
 			continue
