@@ -21,6 +21,12 @@ func (l Link) delaysPackets() bool { return l.BytesPerSecond > 0 || l.Retransmit
 // transmitLocked schedules the arrival of the first packet in the queue. A connection has one such packet at a time, so
 // the connections share a narrow link fairly, and a backlog arrives as soon as the link is healed.
 func (p *pipe) transmitLocked(l Link) {
+	// As in TCP, writes that have waited share a packet. On an uplink, a connection would otherwise send one small write
+	// for each full packet of its many neighbors, and fall behind forever.
+	for l.Uplink && len(p.queue) > 1 && len(p.queue[0].data) < packetBytes && !p.queue[1].at.After(time.Now()) {
+		p.queue[1].data = slices.Concat(p.queue[0].data, p.queue[1].data)
+		p.queue = p.queue[1:]
+	}
 	if first := p.queue[0]; len(first.data) > packetBytes {
 		p.queue[0].data = first.data[packetBytes:]
 		p.queue = slices.Insert(p.queue, 0, segment{data: first.data[:packetBytes]})

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -190,6 +191,25 @@ func TestConnectionsShareANarrowLink(t *testing.T) {
 		go func() { _, _ = otherFar.Read(make([]byte, packetBytes)) }()
 		require.Equal(t, text, receive(t, far, len(text)))
 		require.Equal(t, 6*time.Second, time.Since(begin))
+	})
+}
+
+func TestSmallWritesShareAPacket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New(1, Link{BytesPerSecond: packetBytes, Uplink: true})
+		near, far := pair(t, n)
+		bulkNear, bulkFar := pair(t, n)
+		begin, bulk := time.Now(), make([]byte, 20*packetBytes)
+		send(t, bulkNear, string(bulk))
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { _, _ = io.ReadFull(bulkFar, bulk) })
+		synctest.Wait()
+		for range 10 {
+			send(t, near, "a")
+		}
+		require.Equal(t, "aaaaaaaaaa", receive(t, far, 10))
+		require.Less(t, time.Since(begin), 2*time.Second, "the writes should wait for only one packet of the other connection")
 	})
 }
 
