@@ -19,14 +19,14 @@ import (
 
 const (
 	// callTimeout limits the duration of a small request to the object store. transferTimeout limits the duration of a
-	// backup's upload or download.
+	// backup's upload or download. The download of a metadata backup may take longer, but may not stall for that long.
 	callTimeout     = 30 * time.Second
 	transferTimeout = 5 * time.Minute
 	// deleteTimeout limits the deletion of an old backup. It is short because the next backup waits for it.
 	deleteTimeout = 5 * time.Second
 	// parallelDeletes is the number of old backups that are deleted concurrently.
 	parallelDeletes = 8
-	// maxMetaBytes limits the size of a backup. It is far above what a million partitions need.
+	// maxMetaBytes limits the size of a backup that is read into memory. Metadata backups are streamed instead.
 	maxMetaBytes = 4 << 30
 )
 
@@ -88,19 +88,6 @@ func get(ctx context.Context, b object.Bucket, name string, maxBytes int64) ([]b
 		return nil, fmt.Errorf("read %s: object exceeds the limit of %d bytes", name, maxBytes)
 	}
 	return data, nil
-}
-
-// readView reads and verifies a metadata backup. If it is corrupt, the error comes from fsm.State.Restore.
-func readView(ctx context.Context, b object.Bucket, name string) (*fsm.View, error) {
-	data, err := get(ctx, b, name, maxMetaBytes)
-	if err != nil {
-		return nil, err
-	}
-	st := fsm.New()
-	if err := st.Restore(bytes.NewReader(data)); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return st.View(), nil
 }
 
 // isUnusable reports whether an error means that the backup is corrupt, unsupported or missing, as opposed to a failure
