@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// checkpointTick is how often the leader checks for changes. A topic change is backed up at the next tick.
+	// checkpointTick is how often the leader checks for changes. A topic change is backed up at the next tick,
+	// unless the spacing of large backups delays it.
 	checkpointTick = time.Second
 	// checkpointInterval is how long changes from uploads and retention may wait for a backup. These changes are less
 	// urgent than topic changes, because a recovery can find uploaded segments in the bucket. A shorter grace
@@ -29,6 +30,11 @@ const (
 	// interval between backups grows by one tick for every itemsPerTick partitions and deleted topics. This limits the
 	// cost of backups while topics keep changing.
 	itemsPerTick = 25_000
+	// bytesPerTick spaces out the backups of a long history in the same way, by the size of the last backup.
+	bytesPerTick = 1_000_000
+	// maxSizeSpacing limits that spacing. The alert MetadataCheckpointLate fires if topic changes keep waiting for more
+	// than a minute, so the limit leaves time for a tick, and for a backup that is slower than the previous one.
+	maxSizeSpacing = 45 * time.Second
 	// maxCheckpointBackoff limits the backoff after a failure.
 	maxCheckpointBackoff = time.Minute
 	// flushTimeout limits the time by which the last backup delays a shutdown.
@@ -74,6 +80,8 @@ type Checkpointer struct {
 	// last and lastAt are the metadata that this node's last backup covers, and its time. Only Run and Flush use lastAt.
 	last   atomic.Pointer[fsm.View]
 	lastAt time.Time
+	// lastBytes is the size of that backup. Only Run and Flush use it.
+	lastBytes int
 	// changedAt is the time of the oldest topic change that is not backed up yet, in Unix nanoseconds, or 0 if there is
 	// none.
 	changedAt atomic.Int64
@@ -180,6 +188,7 @@ func (c *Checkpointer) due(now time.Time) bool {
 	}
 	v, last := c.cfg.Metadata.View(), c.last.Load()
 	spacing := time.Duration((v.NumPartitions()+v.NumPlacements())/itemsPerTick) * checkpointTick
+	spacing = max(spacing, min(time.Duration(c.lastBytes/bytesPerTick)*checkpointTick, maxSizeSpacing))
 	switch {
 	case v.ClusterID() == "":
 		return false
@@ -230,7 +239,7 @@ func (c *Checkpointer) write(ctx context.Context) error {
 	}
 	c.backupsWritten.Inc()
 	c.last.Store(covered)
-	c.lastAt = start
+	c.lastAt, c.lastBytes = start, data.Len()
 	c.changedAt.Store(0)
 	c.log.Debug("wrote a metadata backup", "index", v.Index(), "bytes", data.Len())
 	attemptCtx, cancel := context.WithTimeout(ctx, callTimeout)

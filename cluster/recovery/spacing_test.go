@@ -20,3 +20,24 @@ func TestBackupIntervalScalesWithPartitions(t *testing.T) {
 	require.False(t, c.due(c.lastAt.Add(checkpointTick)))
 	require.True(t, c.due(c.lastAt.Add(2*checkpointTick)))
 }
+
+func TestBackupIntervalScalesWithTheLastBackup(t *testing.T) {
+	b, m := withOrders(t)
+	c, err := NewCheckpointer(Config{Metadata: m, Bucket: b, Grace: time.Hour})
+	require.NoError(t, err)
+	require.NoError(t, c.write(t.Context()))
+	all, err := listBackups(t.Context(), b, metadataPrefix("C"))
+	require.NoError(t, err)
+	data, err := get(t.Context(), b, newestName(all), maxMetaBytes)
+	require.NoError(t, err)
+	require.Len(t, data, c.lastBytes)
+
+	m.create("new")
+	require.True(t, c.due(c.lastAt), "a small backup causes no delay")
+	for size, want := range map[int]time.Duration{15_500_000: 15 * time.Second, 1 << 30: maxSizeSpacing} {
+		c.lastBytes = size
+		require.False(t, c.due(c.lastAt.Add(want-time.Millisecond)))
+		require.True(t, c.due(c.lastAt.Add(want)))
+	}
+	require.Less(t, maxSizeSpacing+10*checkpointTick, time.Minute, "the spacing must not cause MetadataCheckpointLate")
+}
