@@ -9,7 +9,8 @@
 // The package has two halves:
 //
 //   - The planner is pure. [Policy.Survey] computes from the metadata what each shard stores and what is due, and
-//     [Shard.Job] selects the runs of the next job.
+//     [Shard.Job] selects the runs of the next job. Between two surveys, the Merger refreshes the last one without
+//     reading the settled history, as refresh.go describes.
 //   - The [Merger] executes the jobs of the shards that its node leads in turn, but their uploads may overlap. Leadership
 //     only avoids duplicate work. Safety comes from the checks of the MergeSegments command.
 //

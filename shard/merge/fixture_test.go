@@ -264,6 +264,12 @@ func (f *fixture) contents(id uint64) (list []string) {
 
 func (f *fixture) advance(d time.Duration) { require.NoError(f.t, pause.For(f.t.Context(), d)) }
 
+// survey plans with a full survey, however recent the last one is.
+func (m *Merger) survey(view *fsm.View) []*Shard {
+	m.nextSurveyAt = time.Time{}
+	return m.plan(view)
+}
+
 // step runs one job, and reports whether there was one.
 func (f *fixture) step(m *Merger) bool {
 	view := f.meta.View()

@@ -21,11 +21,17 @@ import (
 )
 
 const (
-	// idleInterval is the least time between two surveys while nothing is due.
+	// idleInterval is the least time between two full surveys, and between two plans while nothing is due.
 	idleInterval = time.Second
-	// A survey of a large manifest is followed by a pause of a multiple of its duration, which limits its share of a CPU.
+	// A refresh is followed by a pause of a multiple of its duration, which limits its share of a CPU. Full surveys are
+	// spaced like the refreshes of an idle merger, but by at least minSurveyPauses times their duration.
 	idleSurveyPauses = 100
 	busySurveyPauses = 3
+	minSurveyPauses  = 20
+	// maxIdleInterval limits the pause that results from idleSurveyPauses.
+	maxIdleInterval = time.Minute
+	// surveySlack is how early a full survey may start. Without it, the jitter of a wake-up would skip a whole interval.
+	surveySlack = idleInterval / 20
 	// maxYield is how long the merger yields to uploads before it runs one job anyway. Otherwise one shard that cannot
 	// upload would stop the purges and compactions of all others.
 	maxYield = time.Minute
@@ -117,6 +123,10 @@ type Merger struct {
 	partitionDelays *delays[uint64]
 	heldLogged      bool
 	writes          []*backgroundWrite // oldest first
+	shards          []*Shard           // the last survey or refresh
+	surveyed        map[uint32]bool    // the shards that this node led at the last full survey
+	nextSurveyAt    time.Time
+	refreshTime     time.Duration // how long the last refresh took
 
 	mu       sync.Mutex
 	failures map[uint32]Failure // the last failure in each shard
@@ -148,12 +158,10 @@ func (m *Merger) Run(ctx context.Context) error {
 	defer m.awaitWrites(ctx, 0)
 	for {
 		m.awaitWrites(ctx, len(m.writes))
-		view, start := m.cfg.Metadata.View(), time.Now()
+		view := m.cfg.Metadata.View()
 		m.reportHeld(view)
-		shards := m.survey(view)
-		surveyTime := time.Since(start)
-		wait := busySurveyPauses * surveyTime
-		idle := max(idleInterval, min(idleSurveyPauses*surveyTime, time.Minute))
+		shards := m.plan(view)
+		wait, idle := busySurveyPauses*m.refreshTime, idleAfter(m.refreshTime)
 		switch {
 		case m.runNext(ctx, view, shards):
 		case len(m.writes) > 0:
@@ -171,8 +179,37 @@ func (m *Merger) Run(ctx context.Context) error {
 	}
 }
 
-// survey surveys the shards that this node leads, and forgets what it knew about the others.
-func (m *Merger) survey(view *fsm.View) []*Shard {
+// idleAfter returns how long an idle merger waits after a plan that took the given time.
+func idleAfter(took time.Duration) time.Duration {
+	return max(idleInterval, min(idleSurveyPauses*took, maxIdleInterval))
+}
+
+// surveyInterval returns the time between two full surveys that take the given time.
+func surveyInterval(took time.Duration) time.Duration {
+	return max(idleAfter(took), minSurveyPauses*took)
+}
+
+// plan returns what is due in the shards that this node leads. It refreshes its last result, unless the time for a full
+// survey has come or the node leads other shards now.
+func (m *Merger) plan(view *fsm.View) []*Shard {
+	start, led := time.Now(), m.ledShards()
+	scope := m.scope(led)
+	if start.Before(m.nextSurveyAt) && maps.Equal(led, m.surveyed) {
+		m.shards = m.cfg.Policy.refresh(m.shards, view, start, scope)
+		m.refreshTime = time.Since(start)
+	} else {
+		m.shards, m.surveyed = m.cfg.Policy.Survey(view, start, scope), led
+		took := time.Since(start)
+		m.nextSurveyAt = start.Add(surveyInterval(took) - surveySlack)
+		m.refreshTime = min(m.refreshTime, took) // One slow refresh must not lengthen the pauses permanently.
+	}
+	m.metrics.setSurvey(m.shards)
+	m.setRates(m.shards)
+	return m.shards
+}
+
+// ledShards returns the shards that this node leads, and forgets what it knew about the others.
+func (m *Merger) ledShards() map[uint32]bool {
 	led := make(map[uint32]bool)
 	for _, number := range m.cfg.LedShards() {
 		led[number] = true
@@ -183,20 +220,22 @@ func (m *Merger) survey(view *fsm.View) []*Shard {
 	m.mu.Lock()
 	maps.DeleteFunc(m.failures, func(number uint32, _ Failure) bool { return !led[number] })
 	m.mu.Unlock()
+	return led
+}
+
+// scope selects the given shards, without the work that is in flight or has failed recently.
+func (m *Merger) scope(led map[uint32]bool) Scope {
 	m.objectDelays.prune()
 	m.partitionDelays.prune()
 
 	compacting, writing := m.pass.partitions(), m.writingPartitions()
-	shards := m.cfg.Policy.Survey(view, time.Now(), Scope{
+	return Scope{
 		Shard:         func(number uint32) bool { return led[number] },
 		SkipObject:    m.objectDelays.active,
 		SkipPartition: func(id uint64) bool { return compacting[id] || m.partitionDelays.active(id) },
 		Failing:       m.partitionDelays.has,
 		Writing:       func(id uint64) bool { return writing[id] },
-	})
-	m.metrics.setSurvey(shards)
-	m.setRates(shards)
-	return shards
+	}
 }
 
 // runNext executes one job, and reports whether there was one. Deadlines come first. All other work takes turns, so that

@@ -12,7 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 )
 
-// The gauges describe the last survey, so only the leader of a shard exports them.
+// The gauges describe the last survey or refresh, so only the leader of a shard exports them.
 var (
 	objectBytesDesc = prometheus.NewDesc("streamhouse_object_bytes",
 		"Size of the objects that the manifest lists, in bytes. Dead bytes are deleted or copied records that await a purge.", []string{"shard", "state"}, nil)

@@ -38,6 +38,8 @@ type model struct {
 	topics map[string]modelTopic
 	// reasons are the kinds of job that run.
 	reasons []Reason
+	// plan replaces the full survey before each job, unless it is nil.
+	plan func() *Shard
 
 	uploadedBytes, rewrittenBytes, purgedBytes, puts float64
 	// worstBucketRatio is the highest ratio of the bytes in listed objects to the live bytes, after the first hours.
@@ -117,7 +119,7 @@ func (m *model) uploadAndTrim() {
 			m.trim(p, load.retention)
 			small := 0
 			for i := range p.Segments {
-				if isSmall(p.Segments[i]) {
+				if IsSmall(p.Segments[i]) {
 					small++
 				}
 			}
@@ -156,7 +158,7 @@ func (m *model) trim(p *fsm.Partition, retention time.Duration) {
 // runJobs runs jobs until none is due, and returns the last survey.
 func (m *model) runJobs() *Shard {
 	for {
-		s, ran := defaultPolicy.Survey(m.state.View(), m.now, Scope{})[0], false
+		s, ran := m.nextPlan(), false
 		for _, reason := range m.reasons {
 			if job := s.Job(reason); job != nil {
 				m.execute(job)
@@ -168,6 +170,13 @@ func (m *model) runJobs() *Shard {
 			return s
 		}
 	}
+}
+
+func (m *model) nextPlan() *Shard {
+	if m.plan != nil {
+		return m.plan()
+	}
+	return defaultPolicy.Survey(m.state.View(), m.now, Scope{})[0]
 }
 
 func (m *model) execute(job *Job) {

@@ -83,6 +83,7 @@ func (s *Shard) findPurges(view *fsm.View, nowMs int64) {
 		if o.deadBytes == 0 {
 			continue
 		}
+		s.baseline.dead[o.name] = true
 		s.DeadBytes += o.deadBytes
 		s.DeadSinceMs = min(cmp.Or(s.DeadSinceMs, o.deadSinceMs), o.deadSinceMs)
 		if deadlineMs := after(o.deadSinceMs, s.policy.PurgeWithin.Milliseconds()); deadlineMs <= nowMs {
@@ -97,8 +98,8 @@ func (s *Shard) findPurges(view *fsm.View, nowMs int64) {
 	slices.SortFunc(s.overdue, func(a, b *objectUsage) int {
 		return cmp.Or(cmp.Compare(a.deadSinceMs, b.deadSinceMs), cmp.Compare(a.name, b.name))
 	})
-	exceeds := func(percent int64) bool { return 100*settledBytes > percent*(settledBytes+s.LiveBytes) }
-	if settledBytes < negligibleBytes || !exceeds(purgeAbovePercent) {
+	s.purgeableBytes = settledBytes
+	if !s.isWasteful() {
 		return
 	}
 	// The objects with the largest dead share free the most space for each byte that is copied.
@@ -106,13 +107,22 @@ func (s *Shard) findPurges(view *fsm.View, nowMs int64) {
 		return cmp.Or(cmp.Compare(b.deadShare(), a.deadShare()), cmp.Compare(a.name, b.name))
 	})
 	for _, o := range settled {
-		if !exceeds(purgeToPercent) {
+		if !s.exceeds(settledBytes, purgeToPercent) {
 			break
 		}
 		settledBytes -= o.deadBytes
 		s.wasteful = append(s.wasteful, o)
 		s.Due[DeadBytes].add(o.deadSinceMs + s.policy.settleMs())
 	}
+}
+
+// isWasteful reports whether enough of the shard's bytes are dead for a purge without a deadline.
+func (s *Shard) isWasteful() bool {
+	return s.purgeableBytes >= negligibleBytes && s.exceeds(s.purgeableBytes, purgeAbovePercent)
+}
+
+func (s *Shard) exceeds(deadBytes, percent int64) bool {
+	return 100*deadBytes > percent*(deadBytes+s.LiveBytes)
 }
 
 // purgeRuns returns the runs that move the live segments out of the first objects. An object may need several jobs, for

@@ -2,6 +2,7 @@ package merge
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -35,6 +36,27 @@ func (s *Scope) skipsPartition(id uint64) bool {
 
 func (s *Scope) writes(id uint64) bool { return s.Writing != nil && s.Writing(id) }
 
+// partitions returns the partitions of the selected shards.
+func (s *Scope) partitions(view *fsm.View) iter.Seq[partition] {
+	return func(yield func(partition) bool) {
+		for t := range view.Topics() {
+			var rules *topicRules
+			for _, id := range t.PartitionIDs {
+				p, ok := view.Partition(id)
+				if !ok || s.Shard != nil && !s.Shard(p.Shard) {
+					continue
+				}
+				if rules == nil {
+					rules = rulesOf(t)
+				}
+				if !yield(partition{p, rules}) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // Backlog describes the work that is due for one reason.
 type Backlog struct {
 	// Items is the number of objects to purge, or of partitions to compact or merge.
@@ -64,11 +86,13 @@ type Shard struct {
 	// Due is indexed by Reason.
 	Due [numReasons]Backlog
 
-	policy        Policy
-	scope         *Scope
-	partitions    []partition
-	objects       map[string]*objectUsage
-	uploadedBytes int64 // within the inflowWindow
+	policy         Policy
+	scope          *Scope
+	partitions     []partition
+	objects        map[string]*objectUsage // nil once the survey is finished
+	uploadedBytes  int64                   // within the inflowWindow
+	purgeableBytes int64                   // the dead bytes that have waited for Policy.settleMs
+	baseline       *baseline
 
 	// The work that is due, most urgent first.
 	overdue, wasteful []*objectUsage
@@ -86,47 +110,54 @@ type compaction struct {
 // to all segments once a partition has moved.
 func (p Policy) Survey(view *fsm.View, now time.Time, scope Scope) []*Shard {
 	shards := make(map[uint32]*Shard)
-	for t := range view.Topics() {
-		var rules *topicRules
-		for _, id := range t.PartitionIDs {
-			part, ok := view.Partition(id)
-			if !ok || scope.Shard != nil && !scope.Shard(part.Shard) {
-				continue
-			}
-			s := shards[part.Shard]
-			if s == nil {
-				s = &Shard{Number: part.Shard, policy: p, scope: &scope, objects: make(map[string]*objectUsage)}
-				shards[part.Shard] = s
-			}
-			if rules == nil {
-				rules = rulesOf(t)
-			}
-			s.addPartition(partition{part, rules}, now.UnixMilli())
+	for part := range scope.partitions(view) {
+		s := shards[part.Shard]
+		if s == nil {
+			s = &Shard{Number: part.Shard, policy: p, scope: &scope, objects: make(map[string]*objectUsage), baseline: newBaseline()}
+			shards[part.Shard] = s
 		}
+		if part.rules.compacts {
+			s.addCompaction(compaction{part, p.compactionOf(part, now.UnixMilli())})
+		}
+		for i := range part.Segments {
+			s.countSegment(part, &part.Segments[i])
+		}
+		s.baseline.settled[part.ID] = p.settledOffset(part)
+		s.addPartition(part, now.UnixMilli())
 	}
 	findSharedObjects(view, shards)
 	for _, s := range shards {
 		s.findPurges(view, now.UnixMilli())
+		s.locateSegments()
+		s.objects = nil
 	}
+	return sortShards(shards)
+}
+
+func sortShards(shards map[uint32]*Shard) []*Shard {
 	return slices.SortedFunc(maps.Values(shards), func(a, b *Shard) int { return cmp.Compare(a.Number, b.Number) })
 }
 
-func (s *Shard) addPartition(p partition, nowMs int64) {
-	if p.rules.compacts {
-		c := s.policy.compactionOf(p, nowMs)
-		s.compactions = append(s.compactions, compaction{p, c})
-		if c.State == CompactionDue {
-			s.Due[Compact].add(c.DueSinceMs)
-		}
+// HasDeadBytes reports whether the last full survey found dead bytes in an object that holds segments of the shard. It
+// returns false for an object that this survey did not see.
+func (s *Shard) HasDeadBytes(object string) bool {
+	return s.baseline != nil && s.baseline.dead[object]
+}
+
+func (s *Shard) addCompaction(c compaction) {
+	s.compactions = append(s.compactions, c)
+	if c.State == CompactionDue {
+		s.Due[Compact].add(c.DueSinceMs)
 	}
+}
+
+// addPartition counts a partition and finds its merge. It reads only the recent uploads and the unsettled tail.
+func (s *Shard) addPartition(p partition, nowMs int64) {
 	if len(p.Segments) == 0 {
 		return
 	}
 	s.partitions = append(s.partitions, p)
 	s.Segments += len(p.Segments)
-	for i := range p.Segments {
-		s.countSegment(p, &p.Segments[i])
-	}
 	for _, seg := range slices.Backward(p.Segments) {
 		if firstMs, _ := seg.UploadTimes(); firstMs < nowMs-inflowWindow.Milliseconds() {
 			break
@@ -149,7 +180,9 @@ func (s *Shard) Job(reason Reason) *Job {
 	case Deadline:
 		runs = s.purgeRuns(s.overdue)
 	case DeadBytes:
-		runs = s.purgeRuns(s.wasteful)
+		if s.isWasteful() {
+			runs = s.purgeRuns(s.wasteful)
+		}
 	case Merge:
 		runs = s.mergeRuns()
 	default:
@@ -164,20 +197,34 @@ func (s *Shard) Job(reason Reason) *Job {
 // has all of the partition's segments in those objects.
 func (s *Shard) runsIn(objects []string, yield func(r Run, complete bool)) {
 	selected := make(map[string]bool, len(objects))
+	located := make(map[uint64][]location)
 	for _, name := range objects {
 		selected[name] = true
+		for _, l := range s.baseline.locations[name] {
+			located[l.partitionID] = append(located[l.partitionID], l)
+		}
 	}
-	isSelected := func(seg fsm.Segment) bool { return selected[seg.Object] }
 	for _, p := range s.partitions {
-		from := slices.IndexFunc(p.Segments, isSelected)
-		if from < 0 || s.scope.skipsPartition(p.ID) {
+		from, last := len(p.Segments), -1
+		visit := func(i int) {
+			if i < len(p.Segments) && selected[p.Segments[i].Object] {
+				from, last = min(from, i), max(last, i)
+			}
+		}
+		for _, l := range located[p.ID] {
+			visit(indexAt(p.Partition, l.offset))
+		}
+		for i := s.baseline.tailIndex(p); i < len(p.Segments); i++ {
+			visit(i)
+		}
+		if last < 0 || s.scope.skipsPartition(p.ID) {
 			continue
 		}
 		to := from + 1
-		for to < len(p.Segments) && isSelected(p.Segments[to]) {
+		for to < len(p.Segments) && selected[p.Segments[to].Object] {
 			to++
 		}
 		to = from + p.copyable(p.Segments[from:to], s.policy.objectBytes())
-		yield(Run{partition: p, Inputs: p.Segments[from:to]}, !slices.ContainsFunc(p.Segments[to:], isSelected))
+		yield(Run{partition: p, Inputs: p.Segments[from:to]}, last < to)
 	}
 }
