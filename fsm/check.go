@@ -24,6 +24,9 @@ func (v *View) Check() error {
 	if v.firstProducerID < 0 || v.firstProducerID > v.nextProducerID {
 		return fmt.Errorf("invalid first producer id %d: must be between 0 and the next producer id %d", v.firstProducerID, v.nextProducerID)
 	}
+	if g := v.generations; g.FirstUnswept > g.FirstOpen() {
+		return fmt.Errorf("the generations below %d are swept, but generation %d is open", g.FirstUnswept, g.FirstOpen())
+	}
 	for _, check := range []func() error{v.checkNodes, v.checkShards, v.checkTopics, v.checkLayout, v.checkMoves, v.checkDeleted, v.checkPlacements, v.checkObjects, v.checkMirrors} {
 		if err := check(); err != nil {
 			return err

@@ -33,13 +33,18 @@ func (m *mutation) newMarker(nowMs int64) marker {
 	return marker{timeMs: nowMs, index: m.index}
 }
 
-// forgetObjects removes deletion markers. Below FeatureLevelFloors all indexes are 0, so the floor stays at 0.
+// forgetObjects removes deletion markers. Below FeatureLevelFloors all indexes are 0, so the floor stays at 0. The
+// marker of a closed generation does not raise the floor either, because the generation already rejects a late commit.
 func (m *mutation) forgetObjects(c *metav1.ForgetObjects) *Rejection {
 	for _, name := range c.GetObjects() {
-		if d, ok := m.dropped.Get(name); ok {
-			m.commitFloor = max(m.commitFloor, cmp.Or(d.index, m.floorsSinceIndex))
-			m.dropped = m.dropped.Delete(name)
+		d, ok := m.dropped.Get(name)
+		if !ok {
+			continue
 		}
+		if !m.generations.Closed(name) {
+			m.commitFloor = max(m.commitFloor, cmp.Or(d.index, m.floorsSinceIndex))
+		}
+		m.dropped = m.dropped.Delete(name)
 	}
 	return nil
 }

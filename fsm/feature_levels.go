@@ -14,7 +14,7 @@ func init() {
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 18
+const FeatureLevel = 19
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -86,6 +86,10 @@ const FeatureLevelQueueAccounting = 17
 // and those of deleted topics with the epoch floor.
 const FeatureLevelFloors = 18
 
+// FeatureLevelHistory is the first level at which the names of objects have generations, and at which old entries of the
+// manifest are sealed into pages in the bucket.
+const FeatureLevelHistory = 19
+
 // LevelTooLow returns the rejection of a request that needs a higher feature level than the cluster has. The subject is
 // a singular noun, such as "a queue".
 func LevelTooLow(subject string, required, current uint32) *Rejection {
@@ -134,6 +138,9 @@ func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 	}
 	if m.featureLevel < FeatureLevelFloors && level >= FeatureLevelFloors {
 		m.floorsSinceIndex = m.index
+	}
+	if m.featureLevel < FeatureLevelHistory && level >= FeatureLevelHistory {
+		m.generations.Newest = 1
 	}
 	m.featureLevel = level
 	m.numberNodes()

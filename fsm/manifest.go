@@ -73,6 +73,9 @@ func (m *mutation) commitObject(
 	if r := m.checkNeverMarked(field, name, c.GetCheckedIndex()); r != nil {
 		return r
 	}
+	if r := m.checkOpen(field, name); r != nil {
+		return r
+	}
 	o, _ := m.objects.Get(name)
 	o.bytes = max(o.bytes, bytes)
 	outcomes := make([]metav1.SegmentOutcome, 0, len(segments))

@@ -54,8 +54,8 @@ type Recovery struct {
 	CreatedMs              int64
 	// ObjectStore is the object store URL that the nodes use.
 	ObjectStore string
-	// Objects lists all segment objects in the bucket. Objects that are not in Base must include their footers, and
-	// so must those that ListedFootersNeeded returns.
+	// Objects lists the objects in the bucket that Base refers to, and all others that were found. Objects that are not
+	// in Base must include their footers, and so must those that ListedFootersNeeded returns.
 	Objects []FoundObject
 	// UnreadableEnds holds the ids of the partitions whose last index was found to be corrupt or missing. It may be nil.
 	UnreadableEnds map[uint64]bool
@@ -142,6 +142,7 @@ type rebuild struct {
 	released, inDoubt map[string]bool
 	rejected          map[string]string
 	featureLevel      uint32
+	generations       Generations
 	// lacksFooter means that an object that the backup does not list has no usable footer.
 	lacksFooter bool
 	// fresh holds the partitions that are newer than the backup, by topic UUID.
@@ -187,6 +188,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		return nil, fmt.Errorf("invalid shard count %d: must be between 1 and %d", r.Shards, MaxShards)
 	}
 	rb.recoverLayout()
+	rb.generations = rb.base.generations
 	rb.nextPartitionID, rb.featureLevel = rb.base.nextPartition, max(rb.base.featureLevel, FeatureLevelRecovery)
 	if r.Schemas != nil && r.Schemas.Revision() > 0 || r.LostSchemaChanges > 0 {
 		rb.featureLevel = max(rb.featureLevel, FeatureLevelSchemas)
@@ -208,6 +210,10 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 // addObject assigns the segments of an object to their partitions.
 func (rb *rebuild) addObject(o *FoundObject) {
 	rb.stored[o.Name] = o
+	if generation := GenerationOf(o.Name); generation > rb.generations.Newest {
+		rb.generations.Newest, rb.generations.OpenedMs = generation, 0
+		rb.featureLevel = max(rb.featureLevel, FeatureLevelHistory) // An older node would not find the next generations.
+	}
 	if rb.base.ObjectKnown(o.Name) {
 		for _, s := range o.Footer.GetSegments() {
 			rb.listedRecords[listedKey{o.Name, s.GetEntry().GetPartitionId()}] = s.GetRecords()
@@ -349,7 +355,7 @@ func (rb *rebuild) view() (*View, error) {
 		createdMs: rb.in.CreatedMs, featureLevel: rb.featureLevel,
 		nextProducerID: skipProducerIDs(rb.base.nextProducerID, rb.in.TimeMs), nextPartition: rb.nextPartitionID,
 		lastNodeNumber: rb.base.lastNodeNumber, recoveryID: rb.in.ID, recoveredFrom: rb.in.BaseName, shards: make([]*Shard, len(rb.layout.shards)),
-		layout: rb.layout, scaling: rb.base.scaling,
+		layout: rb.layout, scaling: rb.base.scaling, generations: rb.generations,
 	}
 	b.v.scaling.ShrinkTo = "" // The node no longer exists.
 	rb.skipMissedMoves(b)

@@ -140,6 +140,7 @@ func (sw *snapshotWriter) header(v *View) {
 		CommitFloor:      v.commitFloor,
 		FloorsSinceIndex: v.floorsSinceIndex,
 		EpochFloor:       v.placements.epochFloor,
+		Generations:      v.generations.proto(),
 	})
 }
 

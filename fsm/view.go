@@ -51,6 +51,7 @@ type View struct {
 	// commitFloor is the highest index of a marker that was removed. floorsSinceIndex is the index of the switch to
 	// FeatureLevelFloors, and stands in for the indexes of older markers. A recovery starts a new log, and resets both.
 	commitFloor, floorsSinceIndex uint64
+	generations                   Generations
 
 	access  *access.State
 	schemas *schemas.State
@@ -208,6 +209,20 @@ func (v *View) DroppedObjects() iter.Seq[DroppedObject] {
 
 // NumDroppedObjects returns the number of objects that are marked for deletion.
 func (v *View) NumDroppedObjects() int { return v.dropped.Len() }
+
+// NumObjects returns the number of objects that the metadata expects in the bucket.
+func (v *View) NumObjects() int64 { return int64(v.objects.Len() + v.dropped.Len()) }
+
+// ListedObjects iterates over the objects that the manifest refers to, in order of their names.
+func (v *View) ListedObjects() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for name, o := range v.objects.All() {
+			if o.live > 0 && !IsLost(name) && !yield(name) {
+				return
+			}
+		}
+	}
+}
 
 // UnusedObjects iterates over the objects that have no live segments and are not yet marked for deletion.
 func (v *View) UnusedObjects() iter.Seq[string] {

@@ -98,6 +98,7 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		securityModeUnknown: h.GetSecurityModeUnknown(),
 		commitFloor:         h.GetCommitFloor(),
 		floorsSinceIndex:    h.GetFloorsSinceIndex(),
+		generations:         newGenerations(h.GetGenerations()),
 		layout:              newLayout(h.GetShards()),
 		scaling:             Scaling{}.with(h.GetScaling()),
 	}

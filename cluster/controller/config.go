@@ -53,6 +53,8 @@ type Peers interface {
 type Bucket interface {
 	object.Lister
 	object.Getter
+	// Head returns an object's attributes, or object.ErrNotFound.
+	Head(ctx context.Context, name string) (object.Attributes, error)
 	// Delete deletes an object. Deleting a missing object succeeds.
 	Delete(ctx context.Context, name string) error
 }
@@ -82,6 +84,8 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// ObjectGrace is how long an unreferenced object is kept before it is deleted. Default 1 h.
 	ObjectGrace time.Duration
+	// GenerationInterval is how long a generation is the newest one. Default 1 h.
+	GenerationInterval time.Duration
 	// Logger may be nil.
 	Logger *slog.Logger
 	// Registerer may be nil.
@@ -94,6 +98,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.ObjectGrace <= 0 {
 		c.ObjectGrace = time.Hour
+	}
+	if c.GenerationInterval <= 0 {
+		c.GenerationInterval = time.Hour
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

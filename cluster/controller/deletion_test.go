@@ -122,7 +122,7 @@ func TestTombstonesWaitOnClockSkew(t *testing.T) {
 }
 
 func TestRetentionOfLostAndMergedSegments(t *testing.T) {
-	name := func(ms uint64) string { return segment.Name("C", 0, ulid.MustNew(ms, nil)) }
+	name := func(ms uint64) string { return segment.Name("C", 0, 0, ulid.MustNew(ms, nil)) }
 	p := &fsm.Partition{Segments: []fsm.Segment{
 		{Object: name(100), EndOffset: 10},
 		{Object: fsm.LostObject("C", 1, 10, 20), BaseOffset: 10, EndOffset: 20},

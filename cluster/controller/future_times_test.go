@@ -19,7 +19,9 @@ import (
 // ahead returns the time of a clock that is 30 days ahead.
 func ahead() time.Time { return time.Now().Add(720 * hour) }
 
-func nameAt(at time.Time) string { return segment.Name("C", 0, ulid.MustNew(ulid.Timestamp(at), nil)) }
+func nameAt(at time.Time) string {
+	return segment.Name("C", 0, 0, ulid.MustNew(ulid.Timestamp(at), nil))
+}
 
 func (s *janitorFixture) markAhead() {
 	s.t.Helper()

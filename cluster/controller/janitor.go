@@ -37,13 +37,17 @@ type janitor struct {
 	cfg     *Config
 	metrics *metrics
 	// deleted holds the marked objects that this janitor has deleted, or has not found in its last listing.
-	deleted              map[string]bool
+	deleted map[string]bool
+	// kept holds the orphans that the last scan of their directory has kept.
+	kept                 map[string]bool
+	auditNotBefore       time.Time // see charge
 	lastListedAt         time.Time
 	lastRoundAt          time.Time // when the last round ended
 	footers              footerCache
 	deletes, orphanReads attempts
 	// markTimes and writeTimes correct the times of markers and of orphans, by the names of their objects.
 	markTimes, writeTimes storedtime.Corrector[string]
+	openTimes             storedtime.Corrector[uint32] // by generation
 	// oldestDueMs is when the oldest object that the last round left undeleted became due, or 0 if there is none.
 	oldestDueMs atomic.Int64
 }
@@ -55,7 +59,7 @@ func janitorInterval(objectGrace time.Duration) time.Duration {
 
 func newJanitor(cfg *Config, m *metrics) *janitor {
 	a := attempts{retryTimeout: max(janitorInterval(cfg.ObjectGrace)/2, minRetryTimeout), connections: func() int { return parallelAttempts }}
-	j := &janitor{cfg: cfg, metrics: m, deleted: make(map[string]bool), deletes: a, orphanReads: a}
+	j := &janitor{cfg: cfg, metrics: m, deleted: make(map[string]bool), kept: make(map[string]bool), deletes: a, orphanReads: a}
 	if cfg.DeleteConnections != nil {
 		j.deletes.connections = cfg.DeleteConnections
 	}
@@ -65,6 +69,7 @@ func newJanitor(cfg *Config, m *metrics) *janitor {
 // round runs each step once. A failed step is logged and retried in the next round.
 func (j *janitor) round(ctx context.Context) {
 	j.markTimes.Sweep()
+	j.openTimes.Sweep()
 	defer j.noteOverdue(time.Now())
 	if time.Since(j.lastRoundAt) > janitorInterval(j.cfg.ObjectGrace)*3/2 {
 		j.lastListedAt = time.Time{} // Another node has led in the meantime, and a listing shows what it has deleted.
@@ -83,9 +88,11 @@ func (j *janitor) round(ctx context.Context) {
 		do   func(context.Context) error
 	}{
 		{"mark unused objects", j.dropUnused},
-		{"scan for orphaned objects", j.dropOrphans},
+		{"open a generation", j.openGeneration},
+		{"scan for orphaned objects", j.scanRecent},
 		{"delete marked objects", j.deleteDropped},
 		{"forget deleted objects", j.forget},
+		{"audit swept generations", j.audit},
 	}
 	for _, s := range steps {
 		err := s.do(ctx)

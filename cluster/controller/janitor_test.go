@@ -17,6 +17,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -130,10 +131,10 @@ func (s *janitorFixture) logStart(partition uint64) int64 {
 func TestRetentionByTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newJanitorFixture(t, map[string]string{"retention.ms": fmt.Sprint((10 * hour).Milliseconds())})
-		a := segment.Name("C", 0, ulid.Make())
+		a := segment.Name("C", 0, 0, ulid.Make())
 		s.upload(a, 1, 0)
 		advance(5 * hour)
-		b := segment.Name("C", 0, ulid.Make())
+		b := segment.Name("C", 0, 0, ulid.Make())
 		s.upload(b, 1, 10)
 		advance(4 * hour)
 		require.Zero(t, s.logStart(1))
@@ -158,7 +159,7 @@ func TestRetentionPausesOnClockSkew(t *testing.T) {
 			sim.join("n3")
 			s.clocks = map[string]time.Duration{"n2": -100 * hour, "n3": -100 * hour}
 		})
-		s.upload(segment.Name("C", 0, ulid.Make()), 1, 0)
+		s.upload(segment.Name("C", 0, 0, ulid.Make()), 1, 0)
 		advance(11 * hour)
 		require.Zero(t, s.logStart(1))
 		s.update(func(*sim) { s.clocks["n3"] = 0 }) // Now only n2 disagrees.
@@ -172,7 +173,7 @@ func TestRetentionIgnoresProducerTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, skew := range []time.Duration{-1000 * hour, 0, 1000 * hour} {
 			s := newJanitorFixture(t, map[string]string{"retention.ms": fmt.Sprint((10 * hour).Milliseconds())})
-			s.uploadAt(time.Now().Add(skew), segment.Name("C", 0, ulid.Make()), 1, 0)
+			s.uploadAt(time.Now().Add(skew), segment.Name("C", 0, 0, ulid.Make()), 1, 0)
 			advance(9 * hour)
 			require.Zero(t, s.logStart(1), "timestamp skew of %s", skew)
 			advance(2 * hour)
@@ -208,7 +209,7 @@ func (s *janitorFixture) putOrphan(recoveryID, name string, partition uint64, ba
 // uploadRecords writes and commits the first ten records of a partition, and returns the name of their object.
 func (s *janitorFixture) uploadRecords(partition uint64, value string) string {
 	s.t.Helper()
-	name := segment.Name("C", 0, ulid.Make())
+	name := segment.Name("C", 0, 0, ulid.Make())
 	o := s.putRecords("", name, partition, 0, value)
 	s.mustPropose(&metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
 		Object: name, ObjectBytes: uint64(o.SizeBytes), Segments: o.Segments,
@@ -288,8 +289,8 @@ func TestOrphanedObjectsAreDeleted(t *testing.T) {
 func TestObjectsFromEarlierEpochAreKept(t *testing.T) {
 	s := newJanitorFixture(t, nil)
 	s.trim(1, 10)
-	ahead := segment.Name("C", 0, ulid.MustNew(ulid.Timestamp(time.Now().Add(hour)), ulid.DefaultEntropy()))
-	early := segment.Name("C", 0, ulid.MustNew(1, ulid.DefaultEntropy()))
+	ahead := segment.Name("C", 0, 0, ulid.MustNew(ulid.Timestamp(time.Now().Add(hour)), ulid.DefaultEntropy()))
+	early := segment.Name("C", 0, 0, ulid.MustNew(1, ulid.DefaultEntropy()))
 	recovered := s.recovered()
 	older, newer := s.putOrphan("", ahead, 1, 0), s.putOrphan(recovered.RecoveryID(), early, 1, 0)
 	j := newJanitor(&Config{Bucket: s.bucket}, nil)
@@ -298,7 +299,7 @@ func TestObjectsFromEarlierEpochAreKept(t *testing.T) {
 		orphan object.Attributes
 		want   bool
 	}{{s.View(), older, true}, {recovered, older, false}, {recovered, newer, true}} {
-		drop, err := j.provenSuperfluous(t.Context(), tc.view, tc.orphan, tc.view.ObjectListed)
+		drop, err := j.provenSuperfluous(t.Context(), tc.view, tc.orphan, new(inventory.Listing))
 		require.NoError(t, err)
 		require.Equal(t, tc.want, drop, "%s in recovery epoch %q", tc.orphan.Name, tc.view.RecoveryID())
 	}
@@ -396,7 +397,7 @@ func TestPlanRetentionIsBounded(t *testing.T) {
 	s.apply(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Uuid: []byte("uuid-of-topic-01"), Partitions: 5,
 	}}})
-	name := segment.Name("C", 0, ulid.MustNew(1, nil))
+	name := segment.Name("C", 0, 0, ulid.MustNew(1, nil))
 	for id := range uint64(5) {
 		s.apply(&metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
 			Object: name, ObjectBytes: 100, Segments: []*metav1.SegmentEntry{{PartitionId: id + 1, EndOffset: 10, SizeBytes: 10, MaxTimestampMs: 1}},
@@ -419,7 +420,7 @@ func TestPlanRetentionIsBounded(t *testing.T) {
 
 func TestZeroRetention(t *testing.T) {
 	const uploadedMs = 5000
-	p := &fsm.Partition{Segments: []fsm.Segment{{Object: segment.Name("C", 0, ulid.MustNew(uploadedMs, nil)), EndOffset: 10}}}
+	p := &fsm.Partition{Segments: []fsm.Segment{{Object: segment.Name("C", 0, 0, ulid.MustNew(uploadedMs, nil)), EndOffset: 10}}}
 	kept := func(key, value string) int64 {
 		return firstRetainedOffset(p, (&fsm.Topic{Config: map[string]string{key: value}}).EffectiveConfig(), new(partitionTimes), uploadedMs+1)
 	}

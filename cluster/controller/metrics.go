@@ -12,6 +12,7 @@ type metrics struct {
 	objectsMarked  prometheus.Counter
 	objectsDeleted prometheus.Counter
 	objectsKept    prometheus.Gauge
+	scanRequests   prometheus.Counter
 }
 
 var actionKinds = []string{"propose", "membership", "transfer"}
@@ -42,6 +43,10 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		objectsKept: f.NewGauge(prometheus.GaugeOpts{
 			Name: "streamhouse_janitor_objects_kept",
 			Help: "Number of objects that the metadata leader's last scan found missing from the metadata but did not delete, because they may hold the only copy of some records.",
+		}),
+		scanRequests: f.NewCounter(prometheus.CounterOpts{
+			Name: "streamhouse_janitor_scan_requests_total",
+			Help: "Total number of requests with which the janitor and its audit compared the object store with the metadata.",
 		}),
 	}
 	for _, k := range actionKinds {

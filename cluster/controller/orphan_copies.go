@@ -2,10 +2,12 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"sort"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -14,12 +16,13 @@ import (
 // maxComparedSegments limits the segments of an orphan whose records are compared. Each takes four requests.
 const maxComparedSegments = 8
 
-// isCopy reports whether the bucket confirms that other objects have the retained records of an orphan. stored reports
-// whether a listed object is in the bucket.
+// isCopy reports whether the bucket confirms that other objects have the retained records of an orphan.
 //
 // The manifest alone does not prove that. A listed object may be lost. Disks that were copied after the last backup
 // also pass for current ones, and a cluster that starts from them reuses the offsets of the later uploads.
-func (j *janitor) isCopy(ctx context.Context, view *fsm.View, name string, footer *metav1.ObjectFooter, stored func(string) bool) (bool, error) {
+func (j *janitor) isCopy(
+	ctx context.Context, view *fsm.View, name string, footer *metav1.ObjectFooter, listing *inventory.Listing,
+) (bool, error) {
 	compared := 0
 	for _, s := range footer.GetSegments() {
 		e := s.GetEntry()
@@ -29,8 +32,8 @@ func (j *janitor) isCopy(ctx context.Context, view *fsm.View, name string, foote
 		}
 		i := sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > e.GetBaseOffset() })
 		for ; i < len(p.Segments) && p.Segments[i].BaseOffset < e.GetEndOffset(); i++ {
-			if !stored(p.Segments[i].Object) {
-				return false, nil
+			if stored, err := j.stored(ctx, p.Segments[i].Object, listing); !stored {
+				return false, err
 			}
 		}
 		if compared++; compared > maxComparedSegments {
@@ -41,6 +44,18 @@ func (j *janitor) isCopy(ctx context.Context, view *fsm.View, name string, foote
 		}
 	}
 	return true, nil
+}
+
+// stored reports whether an object is in the bucket. It may be newer than the listing, or in another directory.
+func (j *janitor) stored(ctx context.Context, name string, listing *inventory.Listing) (bool, error) {
+	if listing.Has(name) || fsm.IsLost(name) {
+		return !fsm.IsLost(name), nil
+	}
+	_, err := j.cfg.Bucket.Head(ctx, name)
+	if errors.Is(err, object.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // lastRecordDiffers reports whether a partition has another record at the last offset of an unlisted segment. Logs that

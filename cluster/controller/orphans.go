@@ -4,73 +4,90 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-// dropOrphans marks an object for deletion if it is older than the grace period, unknown to the metadata, and provably
-// unneeded according to its contents. That proof is required because the metadata itself may have lost data.
-// dropOrphans lists the bucket once per grace period, and also notes which marked objects are gone.
-func (j *janitor) dropOrphans(ctx context.Context) error {
-	now, before := time.Now(), j.cfg.Metadata.View()
-	if before.ClusterID() == "" || now.Sub(j.lastListedAt) < j.cfg.ObjectGrace {
-		return nil
-	}
-	orphans, present := make(map[string]object.Attributes), make(map[string]bool)
-	err := object.Walk(ctx, j.cfg.Bucket, before.ClusterID()+"/", func(a object.Attributes) error {
-		present[a.Name] = true
-		if strings.HasSuffix(a.Name, segment.NameSuffix) && !j.cfg.Metadata.View().ObjectKnown(a.Name) &&
-			now.Sub(time.UnixMilli(j.writeTimes.Correct(a.Name, a.ModTime.UnixMilli()))) > j.cfg.ObjectGrace {
-			orphans[a.Name] = a
-		}
-		return nil
-	})
+// findings describes a scan.
+type findings struct {
+	listing *inventory.Listing
+	// firstUnfinished is the oldest generation with an orphan that is too young to be examined.
+	firstUnfinished uint32
+	// readErr is the first failure to examine an orphan.
+	readErr error
+}
+
+// scan lists a part of the bucket, and notes which marked objects are gone. It marks an object for deletion if it is older
+// than the grace period, unknown to the metadata, and provably unneeded according to its contents. That proof is required
+// because the metadata itself may have lost data. before must be the metadata from before the listing.
+func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inventory.Listing, error)) (*findings, error) {
+	start := time.Now()
+	listing, err := list()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	j.writeTimes.Sweep()
+	j.charge(listing.Requests)
 	// An earlier leader may have deleted a marked object. A PUT that had timed out can also recreate one after its
 	// deletion, and it must then be deleted again.
 	for d := range before.DroppedObjects() {
-		j.deleted[d.Name] = !present[d.Name]
+		if listing.Covers(d.Name) {
+			j.deleted[d.Name] = !listing.Has(d.Name)
+		}
 	}
 	// The view may have been stale. After the barrier, it includes every object that was committed before the listing.
 	barrierCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := j.cfg.Metadata.Barrier(barrierCtx); err != nil {
-		return err
+		return nil, err
 	}
-	stored := func(name string) bool { return present[name] || !before.ObjectListed(name) } // A newer object may have missed the listing.
-	unneeded, kept, readErr := j.classifyOrphans(ctx, j.cfg.Metadata.View(), orphans, stored)
-	j.footers.retainOnly(kept)
-	j.metrics.objectsKept.Set(float64(len(kept)))
+	view := j.cfg.Metadata.View()
+	found, orphans := &findings{listing: listing, firstUnfinished: math.MaxUint32}, make(map[string]object.Attributes)
+	for name, a := range listing.Objects {
+		switch {
+		case view.ObjectKnown(name):
+		case start.Sub(time.UnixMilli(j.writeTimes.Correct(name, a.ModTime.UnixMilli()))) > j.cfg.ObjectGrace:
+			orphans[name] = a
+		default:
+			found.firstUnfinished = min(found.firstUnfinished, fsm.GenerationOf(name))
+		}
+	}
+	var unneeded, kept []string
+	unneeded, kept, found.readErr = j.classifyOrphans(ctx, view, orphans, listing)
+	j.noteKept(listing, kept)
+	return found, j.drop(ctx, unneeded)
+}
+
+// noteKept replaces the kept orphans in the directories of a listing.
+func (j *janitor) noteKept(listing *inventory.Listing, kept []string) {
+	maps.DeleteFunc(j.kept, func(name string, _ bool) bool { return listing.Covers(name) })
+	for _, name := range kept {
+		j.kept[name] = true
+	}
+	j.footers.retainOnly(slices.Collect(maps.Keys(j.kept)))
+	j.metrics.objectsKept.Set(float64(len(j.kept)))
 	if len(kept) > 0 {
 		j.cfg.Logger.Warn("keeping objects that are unknown to the metadata because they may still be needed",
 			"objects", len(kept), "first", kept[0])
 	}
-	if err := j.drop(ctx, unneeded); err != nil {
-		return err
-	}
-	j.lastListedAt = now
-	return readErr
 }
 
 // classifyOrphans splits orphans into those that are provably unneeded and those that must be kept. An orphan that cannot
 // be examined is kept, and err is the first such failure.
 func (j *janitor) classifyOrphans(
-	ctx context.Context, view *fsm.View, orphans map[string]object.Attributes, stored func(string) bool,
+	ctx context.Context, view *fsm.View, orphans map[string]object.Attributes, listing *inventory.Listing,
 ) (unneeded, kept []string, err error) {
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(orphans)), view.ObjectKnown)
+	names := slices.Sorted(maps.Keys(orphans))
 	var proven sync.Map
 	_, err = j.orphanReads.run(ctx, names, func(ctx context.Context, name string) error {
-		drop, err := j.provenSuperfluous(ctx, view, orphans[name], stored)
+		drop, err := j.provenSuperfluous(ctx, view, orphans[name], listing)
 		if drop {
 			proven.Store(name, true)
 		}
@@ -86,7 +103,7 @@ func (j *janitor) classifyOrphans(
 	return unneeded, kept, err
 }
 
-func (j *janitor) provenSuperfluous(ctx context.Context, view *fsm.View, o object.Attributes, stored func(string) bool) (bool, error) {
+func (j *janitor) provenSuperfluous(ctx context.Context, view *fsm.View, o object.Attributes, listing *inventory.Listing) (bool, error) {
 	footer, err := j.footerOf(ctx, o)
 	if err != nil || footer == nil {
 		return false, err
@@ -97,7 +114,7 @@ func (j *janitor) provenSuperfluous(ctx context.Context, view *fsm.View, o objec
 	if !view.ObjectUnneeded(footer) {
 		return false, nil
 	}
-	return j.isCopy(ctx, view, o.Name, footer, stored)
+	return j.isCopy(ctx, view, o.Name, footer, listing)
 }
 
 // footerOf returns the footer of an orphan from the cache or the bucket. It returns nil if the object is corrupt, has

@@ -2,11 +2,11 @@ package recovery
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -26,6 +27,8 @@ type Cluster struct {
 	CreatedMs int64
 	// ObjectStore is the object store URL that the new nodes will use.
 	ObjectStore string
+	// AuditObjects limits how many objects of swept generations are audited. The default is DefaultAuditObjects.
+	AuditObjects int
 }
 
 // Plan is a recovery that has been computed but not executed.
@@ -39,7 +42,7 @@ type Plan struct {
 	CheckpointTime time.Time
 	// Corrupt lists the errors of newer backups that could not be read.
 	Corrupt []string
-	// Objects is the number of segment objects in the bucket.
+	// Objects is the number of segment objects that were found in the bucket.
 	Objects int
 	// LastUpload is when the newest segment object was written, according to its writer's clock. It is zero if there
 	// are no segment objects.
@@ -52,6 +55,7 @@ type Plan struct {
 	LostSchemaChanges int64
 
 	cluster        Cluster
+	search         *search
 	plannedListing listing
 	// newestSchemas names the newest backup of changes to the schema registry.
 	newestSchemas string
@@ -76,7 +80,7 @@ const (
 // temporarily unreadable object is not mistaken for a lost one.
 func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	p := &Plan{cluster: c, oldNodes: make(map[string]string)}
-	recoveries, bases, objects, err := list(ctx, b, c.ID)
+	recoveries, bases, err := list(ctx, b, c.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -89,14 +93,16 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 			p.oldNodes[owner.NodeID] = owner.RaftAddr
 		}
 	}
-	p.Objects = len(objects)
-	p.plannedListing = listingOf(objects, bases)
+	p.search = newSearch(b, c.ID, base, len(p.Corrupt) > 0)
+	if err := p.findObjects(ctx, bases); err != nil {
+		return nil, err
+	}
 	p.LastUpload = timeOf(p.plannedListing.newestObject)
 	id := nextID(time.Now(), p.plannedListing, bases, recoveries)
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
-		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: objects, Epochs: recoveries.allClaimed,
-		BaseOutdated: len(p.Corrupt) > 0,
+		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: p.search.foundObjects(),
+		Epochs: recoveries.allClaimed, BaseOutdated: len(p.Corrupt) > 0,
 	}
 	if err := p.readSchemas(ctx, b, r, recoveries.claimed); err != nil {
 		return nil, err
@@ -120,6 +126,23 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 		}
 	}
 	return p, nil
+}
+
+// findObjects runs the plan's search.
+func (p *Plan) findObjects(ctx context.Context, bases []backup) error {
+	recent, err := p.search.listRecent(ctx)
+	if err != nil {
+		return err
+	}
+	p.plannedListing = listingOf(recent, bases)
+	if err := p.search.audit(ctx, recent, cmp.Or(p.cluster.AuditObjects, DefaultAuditObjects)); err != nil {
+		return err
+	}
+	if p.search.base != nil {
+		err = p.search.lookUpListed(ctx, p.search.base)
+	}
+	p.Objects = p.search.objects
+	return err
 }
 
 // readBase returns the newest readable metadata backup, or nil if there is none. It fails if that backup has a higher
@@ -154,37 +177,20 @@ func timeOf(id string) time.Time {
 	return ulid.Time(u.Time())
 }
 
-// list returns a cluster's recovery epochs, metadata backups and segment objects.
-func list(ctx context.Context, b object.Lister, clusterID string) (recoveries epochs, bases []backup, objects []fsm.FoundObject, err error) {
+// list returns a cluster's recovery epochs and metadata backups.
+func list(ctx context.Context, b object.Lister, clusterID string) (recoveries epochs, bases []backup, err error) {
 	if recoveries, err = readEpochs(ctx, b, clusterID); err != nil {
-		return recoveries, nil, nil, err
+		return recoveries, nil, err
 	}
-	if bases, err = listBases(ctx, b, clusterID, recoveries.claimed); err != nil {
-		return recoveries, nil, nil, err
-	}
-	objects, err = listObjects(ctx, b, clusterID)
-	return recoveries, bases, objects, err
+	bases, err = listBases(ctx, b, clusterID, recoveries.claimed)
+	return recoveries, bases, err
 }
 
-func listObjects(ctx context.Context, b object.Lister, clusterID string) ([]fsm.FoundObject, error) {
-	var objects []fsm.FoundObject
-	err := object.Walk(ctx, b, clusterID+"/", func(a object.Attributes) error {
-		if strings.HasSuffix(a.Name, segment.NameSuffix) {
-			objects = append(objects, fsm.FoundObject{Name: a.Name, SizeBytes: a.SizeBytes})
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list the objects of cluster %s: %w", clusterID, err)
-	}
-	return objects, nil
-}
-
-func listingOf(objects []fsm.FoundObject, bases []backup) listing {
-	summary := listing{objects: len(objects), base: newestName(bases)}
-	for i := range objects {
-		if _, _, id, err := segment.ParseName(objects[i].Name); err == nil {
-			summary.newestObject = max(summary.newestObject, id.String())
+func listingOf(recent *inventory.Listing, bases []backup) listing {
+	summary := listing{objects: len(recent.Objects), base: newestName(bases)}
+	for name := range recent.Objects {
+		if parsed, err := segment.ParseName(name); err == nil {
+			summary.newestObject = max(summary.newestObject, parsed.ID.String())
 		}
 	}
 	return summary
@@ -281,7 +287,11 @@ func (p *Plan) CheckNodesStopped(ctx context.Context) error {
 
 // CheckBucketUnchanged returns ErrClusterRunning if the bucket has changed since the plan was made.
 func (p *Plan) CheckBucketUnchanged(ctx context.Context, b object.Bucket) error {
-	_, bases, objects, err := list(ctx, b, p.cluster.ID)
+	_, bases, err := list(ctx, b, p.cluster.ID)
+	if err != nil {
+		return err
+	}
+	recent, err := newSearch(b, p.cluster.ID, p.search.base, p.search.baseOutdated).listRecent(ctx)
 	if err != nil {
 		return err
 	}
@@ -289,7 +299,7 @@ func (p *Plan) CheckBucketUnchanged(ctx context.Context, b object.Bucket) error 
 	if err != nil {
 		return err
 	}
-	if listingOf(objects, bases) != p.plannedListing || newestName(changes) != p.newestSchemas {
+	if listingOf(recent, bases) != p.plannedListing || newestName(changes) != p.newestSchemas {
 		return fmt.Errorf("the bucket has changed since the recovery was planned: %w", ErrClusterRunning)
 	}
 	return nil

@@ -109,7 +109,7 @@ func (m *fakeMetadata) build(base int64, records int) (string, *segment.Object) 
 	w.Append(batch, base)
 	o, err := w.Finish()
 	require.NoError(m.t, err)
-	return segment.Name("C", p.Shard, ulid.Make()), o
+	return segment.Name("C", 0, p.Shard, ulid.Make()), o
 }
 
 // upload writes an object with records of the topic "orders", and commits it.

@@ -31,7 +31,7 @@ func TestPlanListsUnfinishedTransactions(t *testing.T) {
 	w.Append(batch, 5)
 	o, err := w.Finish()
 	require.NoError(t, err)
-	name := segment.Name("C", p.Shard, ulid.Make())
+	name := segment.Name("C", 0, p.Shard, ulid.Make())
 	require.NoError(t, b.Put(t.Context(), name, o.Body(), o.SizeBytes))
 
 	plan := mustPlan(t, b)

@@ -33,7 +33,7 @@ func writeObject(t *testing.T, dir string) string {
 	require.NoError(t, err)
 	bucket, err := object.NewDirectory(dir)
 	require.NoError(t, err)
-	name := segment.Name("01J0000000000000000000000C", 2, ulid.MustParse("01J00000000000000000000001"))
+	name := segment.Name("01J0000000000000000000000C", 0, 2, ulid.MustParse("01J00000000000000000000001"))
 	require.NoError(t, bucket.Put(t.Context(), name, o.Body(), o.SizeBytes))
 	return filepath.Join(dir, name)
 }

@@ -184,7 +184,7 @@ func (f *fixture) upload(all batches) string {
 	f.t.Helper()
 	view := f.meta.View()
 	_, w := upload.NewObject(view, "n", 0)
-	name := segment.Name("c", 0, ulid.MustNewDefault(time.Now().Add(f.skew)))
+	name := segment.Name("c", 0, 0, ulid.MustNewDefault(time.Now().Add(f.skew)))
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		w.Begin(upload.Describe(view, f.partition(id)))
 		for _, records := range all[id] {

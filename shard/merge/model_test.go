@@ -89,7 +89,7 @@ func (m *model) put(entries []*metav1.SegmentEntry) (name string, size uint64) {
 		size += e.GetIndexBytes()
 	}
 	m.puts++
-	return segment.Name("c", 0, ulid.MustNew(ulid.Timestamp(m.now), m.ids)), size + uint64(len(entries))*footerBytes
+	return segment.Name("c", 0, 0, ulid.MustNew(ulid.Timestamp(m.now), m.ids)), size + uint64(len(entries))*footerBytes
 }
 
 func (m *model) run(d time.Duration) *model {

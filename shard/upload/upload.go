@@ -27,7 +27,7 @@ const (
 // NewObject returns a new, unique object name and a writer for that object.
 func NewObject(view *fsm.View, nodeID string, shard uint32) (name string, w *segment.Writer) {
 	id := ulid.Make()
-	return segment.Name(view.ClusterID(), shard, id), segment.NewWriter(segment.Source{
+	return segment.Name(view.ClusterID(), view.Generations().Newest, shard, id), segment.NewWriter(segment.Source{
 		ClusterID: view.ClusterID(), NodeID: nodeID, Shard: shard, CreatedMs: int64(id.Time()), RecoveryID: view.RecoveryID(),
 		MarkerLeads: view.FeatureLevel() >= fsm.FeatureLevelSafeguards,
 	})

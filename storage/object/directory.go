@@ -23,6 +23,8 @@ const (
 	// It is also the interval between checks for such files. An upload that was merely paused for that long fails and
 	// is retried.
 	abandonedAfter = time.Hour
+	// maxPublishAttempts limits how often a Put recreates its directory, which a Delete removes while it is empty.
+	maxPublishAttempts = 5
 )
 
 // directory is a Bucket that stores objects as files. It writes and syncs a temporary file and then publishes it with
@@ -44,7 +46,7 @@ func NewDirectory(root string) (Bucket, error) {
 	if err := os.MkdirAll(root, 0o750); err != nil {
 		return nil, fmt.Errorf("%w: file://%s: %w", ErrDenied, root, err)
 	}
-	return &mountedDirectory{dir: &directory{root: root, sync: disk.Sync, durable: make(map[string]bool)}}, nil
+	return &mountedDirectory{dir: &directory{root: filepath.Clean(root), sync: disk.Sync, durable: make(map[string]bool)}}, nil
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
@@ -63,9 +65,6 @@ func (d *directory) Put(ctx context.Context, name string, body io.ReadSeeker, si
 }
 
 func (d *directory) put(ctx context.Context, path string, body io.ReadSeeker, sizeBytes int64) error {
-	if err := d.makeParents(filepath.Dir(path)); err != nil {
-		return err
-	}
 	tmp, err := os.CreateTemp(d.root, temporaryPrefix)
 	if err != nil {
 		return err
@@ -74,7 +73,15 @@ func (d *directory) put(ctx context.Context, path string, body io.ReadSeeker, si
 	if err := writeAll(ctx, tmp, body, sizeBytes); err != nil {
 		return err
 	}
-	return d.publish(tmp.Name(), path)
+	for range maxPublishAttempts {
+		if err = d.makeParents(filepath.Dir(path)); err == nil {
+			err = d.publish(tmp.Name(), path)
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return err
 }
 
 // publish links a file under its final name and syncs the directory. It syncs even if the name already exists, because
@@ -102,6 +109,7 @@ func (d *directory) removeAbandoned(now time.Time) {
 	isDue := now.Sub(d.lastSweep) >= abandonedAfter
 	if isDue {
 		d.lastSweep = now
+		clear(d.durable) // Most of the directories belong to generations that get no more objects.
 	}
 	d.mu.Unlock()
 	if !isDue {
@@ -255,10 +263,21 @@ func (d *directory) Delete(ctx context.Context, name string) error {
 	if err := errors.Join(ctx.Err(), checkName(name)); err != nil {
 		return err
 	}
-	if err := d.wrapError(name, os.Remove(d.path(name))); !errors.Is(err, ErrNotFound) {
+	if err := d.wrapError(name, os.Remove(d.path(name))); err != nil && !errors.Is(err, ErrNotFound) {
 		return err
 	}
+	d.removeEmptyParents(filepath.Dir(d.path(name)))
 	return nil
+}
+
+// removeEmptyParents removes a directory and its parents for as long as they are empty. Each generation of objects has
+// its own directories, which would otherwise stay forever.
+func (d *directory) removeEmptyParents(dir string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for ; dir != d.root && syscall.Rmdir(dir) == nil; dir = filepath.Dir(dir) {
+		delete(d.durable, dir)
+	}
 }
 
 // wrapError is like fileError, but returns ErrUnavailable instead of ErrNotFound if the root directory itself is

@@ -112,7 +112,7 @@ func RecoveryID(object string, footer *metav1.ObjectFooter, latestID string) str
 	if footer.RecoveryId != nil {
 		return footer.GetRecoveryId()
 	}
-	if _, _, id, err := ParseName(object); latestID != "" && err == nil && id.String() > latestID {
+	if name, err := ParseName(object); latestID != "" && err == nil && name.ID.String() > latestID {
 		return latestID
 	}
 	return ""

@@ -106,8 +106,8 @@ func FuzzIndex(f *testing.F) {
 func FuzzParseName(f *testing.F) {
 	f.Add("01JCLUSTER/e8/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg")
 	f.Fuzz(func(t *testing.T, name string) {
-		if cluster, shard, id, err := ParseName(name); err == nil {
-			require.Equal(t, name, Name(cluster, shard, id))
+		if n, err := ParseName(name); err == nil {
+			require.Equal(t, name, Name(n.ClusterID, n.Generation, n.Shard, n.ID))
 		}
 	})
 }

@@ -74,7 +74,7 @@ func TestRecoveryID(t *testing.T) {
 		"there was no recovery":           {after, nil, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, tc.want, RecoveryID(Name("c1", 3, tc.object), &metav1.ObjectFooter{RecoveryId: tc.footer}, tc.current))
+			require.Equal(t, tc.want, RecoveryID(Name("c1", 0, 3, tc.object), &metav1.ObjectFooter{RecoveryId: tc.footer}, tc.current))
 		})
 	}
 	require.Empty(t, RecoveryID("c1/00/3/no-name.seg", &metav1.ObjectFooter{}, recovery))

@@ -9,13 +9,17 @@ import (
 
 func TestName(t *testing.T) {
 	id := ulid.MustParseStrict("01JDXQ4H6ZC3V9E8M2K7N5R1ST")
-	name := Name("01JCLUSTER", 17, id)
+	name := Name("01JCLUSTER", 0, 17, id)
 	require.Equal(t, "01JCLUSTER/8b/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg", name)
-	cluster, shard, got, err := ParseName(name)
+	got, err := ParseName(name)
 	require.NoError(t, err)
-	require.Equal(t, "01JCLUSTER", cluster)
-	require.Equal(t, uint32(17), shard)
-	require.Equal(t, id, got)
+	require.Equal(t, ParsedName{ClusterID: "01JCLUSTER", Shard: 17, ID: id}, got)
+
+	name = Name("01JCLUSTER", 8760, 17, id)
+	require.Equal(t, "01JCLUSTER/g8760/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg", name)
+	got, err = ParseName(name)
+	require.NoError(t, err)
+	require.Equal(t, ParsedName{ClusterID: "01JCLUSTER", Generation: 8760, Shard: 17, ID: id}, got)
 }
 
 func TestNameHashDistribution(t *testing.T) {
@@ -35,9 +39,10 @@ func TestParseNameRejects(t *testing.T) {
 		"", "cluster.json", "c/8b/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST", "c/8b/17/x.seg", "c/8b/-1/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg",
 		"c/8c/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg", "c/8b/017/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg", "/8b/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg",
 		"c/8B/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg", "c/8b/17/01jdxq4h6zc3v9e8m2k7n5r1st.seg", "p/c/8b/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg",
-		"c/8b/99999999999/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg",
+		"c/8b/99999999999/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg", "c/g0/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg",
+		"c/g01/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg", "c/g/17/01JDXQ4H6ZC3V9E8M2K7N5R1ST.seg",
 	} {
-		_, _, _, err := ParseName(name)
+		_, err := ParseName(name)
 		require.Error(t, err, name)
 	}
 }

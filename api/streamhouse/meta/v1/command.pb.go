@@ -132,6 +132,9 @@ type Command struct {
 	//	*Command_SaveShareOffsets
 	//	*Command_CopyShareOffsets
 	//	*Command_CordonNode
+	//	*Command_OpenGeneration
+	//	*Command_SweepGenerations
+	//	*Command_NoteAudit
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -525,6 +528,33 @@ func (x *Command) GetCordonNode() *CordonNode {
 	return nil
 }
 
+func (x *Command) GetOpenGeneration() *OpenGeneration {
+	if x != nil {
+		if x, ok := x.Command.(*Command_OpenGeneration); ok {
+			return x.OpenGeneration
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSweepGenerations() *SweepGenerations {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SweepGenerations); ok {
+			return x.SweepGenerations
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteAudit() *NoteAudit {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteAudit); ok {
+			return x.NoteAudit
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -685,6 +715,18 @@ type Command_CordonNode struct {
 	CordonNode *CordonNode `protobuf:"bytes,42,opt,name=cordon_node,json=cordonNode,proto3,oneof"`
 }
 
+type Command_OpenGeneration struct {
+	OpenGeneration *OpenGeneration `protobuf:"bytes,43,opt,name=open_generation,json=openGeneration,proto3,oneof"`
+}
+
+type Command_SweepGenerations struct {
+	SweepGenerations *SweepGenerations `protobuf:"bytes,44,opt,name=sweep_generations,json=sweepGenerations,proto3,oneof"`
+}
+
+type Command_NoteAudit struct {
+	NoteAudit *NoteAudit `protobuf:"bytes,45,opt,name=note_audit,json=noteAudit,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -762,6 +804,12 @@ func (*Command_SaveShareOffsets) isCommand_Command() {}
 func (*Command_CopyShareOffsets) isCommand_Command() {}
 
 func (*Command_CordonNode) isCommand_Command() {}
+
+func (*Command_OpenGeneration) isCommand_Command() {}
+
+func (*Command_SweepGenerations) isCommand_Command() {}
+
+func (*Command_NoteAudit) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -2670,7 +2718,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\x86\x17\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xed\x18\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2719,7 +2767,11 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x12save_share_offsets\x18( \x01(\v2%.streamhouse.meta.v1.SaveShareOffsetsH\x00R\x10saveShareOffsets\x12U\n" +
 	"\x12copy_share_offsets\x18) \x01(\v2%.streamhouse.meta.v1.CopyShareOffsetsH\x00R\x10copyShareOffsets\x12B\n" +
 	"\vcordon_node\x18* \x01(\v2\x1f.streamhouse.meta.v1.CordonNodeH\x00R\n" +
-	"cordonNodeB\t\n" +
+	"cordonNode\x12N\n" +
+	"\x0fopen_generation\x18+ \x01(\v2#.streamhouse.meta.v1.OpenGenerationH\x00R\x0eopenGeneration\x12T\n" +
+	"\x11sweep_generations\x18, \x01(\v2%.streamhouse.meta.v1.SweepGenerationsH\x00R\x10sweepGenerations\x12?\n" +
+	"\n" +
+	"note_audit\x18- \x01(\v2\x1e.streamhouse.meta.v1.NoteAuditH\x00R\tnoteAuditB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -2955,10 +3007,13 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*ChangeShareGroup)(nil),    // 44: streamhouse.meta.v1.ChangeShareGroup
 	(*SaveShareOffsets)(nil),    // 45: streamhouse.meta.v1.SaveShareOffsets
 	(*CopyShareOffsets)(nil),    // 46: streamhouse.meta.v1.CopyShareOffsets
-	(NodeState)(0),              // 47: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 48: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 49: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 50: streamhouse.meta.v1.SegmentEntry
+	(*OpenGeneration)(nil),      // 47: streamhouse.meta.v1.OpenGeneration
+	(*SweepGenerations)(nil),    // 48: streamhouse.meta.v1.SweepGenerations
+	(*NoteAudit)(nil),           // 49: streamhouse.meta.v1.NoteAudit
+	(NodeState)(0),              // 50: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 51: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 52: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 53: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -3000,28 +3055,31 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	45, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
 	46, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
 	6,  // 38: streamhouse.meta.v1.Command.cordon_node:type_name -> streamhouse.meta.v1.CordonNode
-	1,  // 39: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	38, // 40: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	29, // 41: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	47, // 42: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	48, // 43: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	48, // 44: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	49, // 45: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	30, // 46: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	31, // 47: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	50, // 48: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	50, // 49: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	50, // 50: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	32, // 51: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	38, // 52: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	28, // 53: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 54: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	27, // 55: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	47, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
+	48, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
+	49, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
+	1,  // 42: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	38, // 43: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	29, // 44: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	50, // 45: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	51, // 46: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	51, // 47: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	52, // 48: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	30, // 49: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	31, // 50: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	53, // 51: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	53, // 52: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	53, // 53: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	32, // 54: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	38, // 55: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 56: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 57: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	27, // 58: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -3030,6 +3088,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_access_proto_init()
+	file_streamhouse_meta_v1_history_proto_init()
 	file_streamhouse_meta_v1_mirror_proto_init()
 	file_streamhouse_meta_v1_move_proto_init()
 	file_streamhouse_meta_v1_schema_proto_init()
@@ -3075,6 +3134,9 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_SaveShareOffsets)(nil),
 		(*Command_CopyShareOffsets)(nil),
 		(*Command_CordonNode)(nil),
+		(*Command_OpenGeneration)(nil),
+		(*Command_SweepGenerations)(nil),
+		(*Command_NoteAudit)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -470,7 +470,9 @@ type SnapshotHeader struct {
 	// The log index of the switch to feature level 18, or 0 if that happened in an earlier recovery epoch.
 	FloorsSinceIndex uint64 `protobuf:"varint,22,opt,name=floors_since_index,json=floorsSinceIndex,proto3" json:"floors_since_index,omitempty"`
 	// The epoch offset of a new partition without a known predecessor.
-	EpochFloor    int32 `protobuf:"varint,23,opt,name=epoch_floor,json=epochFloor,proto3" json:"epoch_floor,omitempty"`
+	EpochFloor int32 `protobuf:"varint,23,opt,name=epoch_floor,json=epochFloor,proto3" json:"epoch_floor,omitempty"`
+	// Absent below feature level 19.
+	Generations   *Generations `protobuf:"bytes,24,opt,name=generations,proto3" json:"generations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -666,6 +668,95 @@ func (x *SnapshotHeader) GetEpochFloor() int32 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetGenerations() *Generations {
+	if x != nil {
+		return x.Generations
+	}
+	return nil
+}
+
+// Generations describes the generations in the names of objects.
+type Generations struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The generation of new objects.
+	Newest uint32 `protobuf:"varint,1,opt,name=newest,proto3" json:"newest,omitempty"`
+	// When that generation was opened, or 0 if that is unknown.
+	OpenedMs int64 `protobuf:"varint,2,opt,name=opened_ms,json=openedMs,proto3" json:"opened_ms,omitempty"`
+	// The oldest generation that is not swept.
+	FirstUnswept uint32 `protobuf:"varint,3,opt,name=first_unswept,json=firstUnswept,proto3" json:"first_unswept,omitempty"`
+	// The directory with which the audit continues.
+	AuditNext uint32 `protobuf:"varint,4,opt,name=audit_next,json=auditNext,proto3" json:"audit_next,omitempty"`
+	// When the audit last finished a pass, or 0.
+	AuditedMs     int64 `protobuf:"varint,5,opt,name=audited_ms,json=auditedMs,proto3" json:"audited_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Generations) Reset() {
+	*x = Generations{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Generations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Generations) ProtoMessage() {}
+
+func (x *Generations) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Generations.ProtoReflect.Descriptor instead.
+func (*Generations) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Generations) GetNewest() uint32 {
+	if x != nil {
+		return x.Newest
+	}
+	return 0
+}
+
+func (x *Generations) GetOpenedMs() int64 {
+	if x != nil {
+		return x.OpenedMs
+	}
+	return 0
+}
+
+func (x *Generations) GetFirstUnswept() uint32 {
+	if x != nil {
+		return x.FirstUnswept
+	}
+	return 0
+}
+
+func (x *Generations) GetAuditNext() uint32 {
+	if x != nil {
+		return x.AuditNext
+	}
+	return 0
+}
+
+func (x *Generations) GetAuditedMs() int64 {
+	if x != nil {
+		return x.AuditedMs
+	}
+	return 0
+}
+
 // SnapshotItem is one of the messages that follow the header.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -693,7 +784,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -705,7 +796,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -718,7 +809,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -984,7 +1075,7 @@ type NodeItem struct {
 
 func (x *NodeItem) Reset() {
 	*x = NodeItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1087,7 @@ func (x *NodeItem) String() string {
 func (*NodeItem) ProtoMessage() {}
 
 func (x *NodeItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1100,7 @@ func (x *NodeItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeItem.ProtoReflect.Descriptor instead.
 func (*NodeItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NodeItem) GetNodeId() string {
@@ -1124,7 +1215,7 @@ type ShardItem struct {
 
 func (x *ShardItem) Reset() {
 	*x = ShardItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1227,7 @@ func (x *ShardItem) String() string {
 func (*ShardItem) ProtoMessage() {}
 
 func (x *ShardItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1240,7 @@ func (x *ShardItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardItem.ProtoReflect.Descriptor instead.
 func (*ShardItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShardItem) GetShard() uint32 {
@@ -1201,7 +1292,7 @@ type TopicItem struct {
 
 func (x *TopicItem) Reset() {
 	*x = TopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1213,7 +1304,7 @@ func (x *TopicItem) String() string {
 func (*TopicItem) ProtoMessage() {}
 
 func (x *TopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1226,7 +1317,7 @@ func (x *TopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicItem.ProtoReflect.Descriptor instead.
 func (*TopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TopicItem) GetName() string {
@@ -1316,7 +1407,7 @@ type PartitionItem struct {
 
 func (x *PartitionItem) Reset() {
 	*x = PartitionItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1419,7 @@ func (x *PartitionItem) String() string {
 func (*PartitionItem) ProtoMessage() {}
 
 func (x *PartitionItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1432,7 @@ func (x *PartitionItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionItem.ProtoReflect.Descriptor instead.
 func (*PartitionItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PartitionItem) GetPartitionId() uint64 {
@@ -1467,7 +1558,7 @@ type SegmentRef struct {
 
 func (x *SegmentRef) Reset() {
 	*x = SegmentRef{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1570,7 @@ func (x *SegmentRef) String() string {
 func (*SegmentRef) ProtoMessage() {}
 
 func (x *SegmentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1583,7 @@ func (x *SegmentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentRef.ProtoReflect.Descriptor instead.
 func (*SegmentRef) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SegmentRef) GetObject() string {
@@ -1524,7 +1615,7 @@ type DeletedTopicItem struct {
 
 func (x *DeletedTopicItem) Reset() {
 	*x = DeletedTopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1627,7 @@ func (x *DeletedTopicItem) String() string {
 func (*DeletedTopicItem) ProtoMessage() {}
 
 func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1640,7 @@ func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicItem.ProtoReflect.Descriptor instead.
 func (*DeletedTopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeletedTopicItem) GetUuid() []byte {
@@ -1598,7 +1689,7 @@ type GroupConfigItem struct {
 
 func (x *GroupConfigItem) Reset() {
 	*x = GroupConfigItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1701,7 @@ func (x *GroupConfigItem) String() string {
 func (*GroupConfigItem) ProtoMessage() {}
 
 func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1714,7 @@ func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConfigItem.ProtoReflect.Descriptor instead.
 func (*GroupConfigItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GroupConfigItem) GetGroup() string {
@@ -1659,7 +1750,7 @@ type PlacementItem struct {
 
 func (x *PlacementItem) Reset() {
 	*x = PlacementItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1762,7 @@ func (x *PlacementItem) String() string {
 func (*PlacementItem) ProtoMessage() {}
 
 func (x *PlacementItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1775,7 @@ func (x *PlacementItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementItem.ProtoReflect.Descriptor instead.
 func (*PlacementItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PlacementItem) GetTopic() string {
@@ -1736,7 +1827,7 @@ type DroppedObjectItem struct {
 
 func (x *DroppedObjectItem) Reset() {
 	*x = DroppedObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1839,7 @@ func (x *DroppedObjectItem) String() string {
 func (*DroppedObjectItem) ProtoMessage() {}
 
 func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1852,7 @@ func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedObjectItem.ProtoReflect.Descriptor instead.
 func (*DroppedObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DroppedObjectItem) GetObject() string {
@@ -1804,7 +1895,7 @@ type ObjectItem struct {
 
 func (x *ObjectItem) Reset() {
 	*x = ObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1907,7 @@ func (x *ObjectItem) String() string {
 func (*ObjectItem) ProtoMessage() {}
 
 func (x *ObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1920,7 @@ func (x *ObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectItem.ProtoReflect.Descriptor instead.
 func (*ObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ObjectItem) GetObject() string {
@@ -1885,7 +1976,7 @@ type ObjectFooter struct {
 
 func (x *ObjectFooter) Reset() {
 	*x = ObjectFooter{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1988,7 @@ func (x *ObjectFooter) String() string {
 func (*ObjectFooter) ProtoMessage() {}
 
 func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2001,7 @@ func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFooter.ProtoReflect.Descriptor instead.
 func (*ObjectFooter) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ObjectFooter) GetVersion() uint32 {
@@ -1986,7 +2077,7 @@ type FooterSegment struct {
 
 func (x *FooterSegment) Reset() {
 	*x = FooterSegment{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2089,7 @@ func (x *FooterSegment) String() string {
 func (*FooterSegment) ProtoMessage() {}
 
 func (x *FooterSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2102,7 @@ func (x *FooterSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FooterSegment.ProtoReflect.Descriptor instead.
 func (*FooterSegment) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FooterSegment) GetEntry() *SegmentEntry {
@@ -2113,7 +2204,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\bdata_end\x18\x03 \x01(\x03R\adataEnd\x12\x1c\n" +
 	"\tabandoned\x18\x04 \x01(\bR\tabandonedB\x10\n" +
 	"\x0e_unstable_fromB\x0f\n" +
-	"\r_aborted_from\"\x8b\a\n" +
+	"\r_aborted_from\"\xcf\a\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2142,7 +2233,16 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\fcommit_floor\x18\x15 \x01(\x04R\vcommitFloor\x12,\n" +
 	"\x12floors_since_index\x18\x16 \x01(\x04R\x10floorsSinceIndex\x12\x1f\n" +
 	"\vepoch_floor\x18\x17 \x01(\x05R\n" +
-	"epochFloor\"\xd3\a\n" +
+	"epochFloor\x12B\n" +
+	"\vgenerations\x18\x18 \x01(\v2 .streamhouse.meta.v1.GenerationsR\vgenerations\"\xa5\x01\n" +
+	"\vGenerations\x12\x16\n" +
+	"\x06newest\x18\x01 \x01(\rR\x06newest\x12\x1b\n" +
+	"\topened_ms\x18\x02 \x01(\x03R\bopenedMs\x12#\n" +
+	"\rfirst_unswept\x18\x03 \x01(\rR\ffirstUnswept\x12\x1d\n" +
+	"\n" +
+	"audit_next\x18\x04 \x01(\rR\tauditNext\x12\x1d\n" +
+	"\n" +
+	"audited_ms\x18\x05 \x01(\x03R\tauditedMs\"\xd3\a\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -2302,7 +2402,7 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
 	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
@@ -2310,65 +2410,67 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*SegmentEntry)(nil),        // 3: streamhouse.meta.v1.SegmentEntry
 	(*SegmentTransactions)(nil), // 4: streamhouse.meta.v1.SegmentTransactions
 	(*SnapshotHeader)(nil),      // 5: streamhouse.meta.v1.SnapshotHeader
-	(*SnapshotItem)(nil),        // 6: streamhouse.meta.v1.SnapshotItem
-	(*NodeItem)(nil),            // 7: streamhouse.meta.v1.NodeItem
-	(*ShardItem)(nil),           // 8: streamhouse.meta.v1.ShardItem
-	(*TopicItem)(nil),           // 9: streamhouse.meta.v1.TopicItem
-	(*PartitionItem)(nil),       // 10: streamhouse.meta.v1.PartitionItem
-	(*SegmentRef)(nil),          // 11: streamhouse.meta.v1.SegmentRef
-	(*DeletedTopicItem)(nil),    // 12: streamhouse.meta.v1.DeletedTopicItem
-	(*GroupConfigItem)(nil),     // 13: streamhouse.meta.v1.GroupConfigItem
-	(*PlacementItem)(nil),       // 14: streamhouse.meta.v1.PlacementItem
-	(*DroppedObjectItem)(nil),   // 15: streamhouse.meta.v1.DroppedObjectItem
-	(*ObjectItem)(nil),          // 16: streamhouse.meta.v1.ObjectItem
-	(*ObjectFooter)(nil),        // 17: streamhouse.meta.v1.ObjectFooter
-	(*FooterSegment)(nil),       // 18: streamhouse.meta.v1.FooterSegment
-	nil,                         // 19: streamhouse.meta.v1.NodeItem.ListenersEntry
-	nil,                         // 20: streamhouse.meta.v1.TopicItem.ConfigEntry
-	nil,                         // 21: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*SetScaling)(nil),          // 22: streamhouse.meta.v1.SetScaling
-	(*ChangeAccess)(nil),        // 23: streamhouse.meta.v1.ChangeAccess
-	(*SchemaItem)(nil),          // 24: streamhouse.meta.v1.SchemaItem
-	(*LayoutItem)(nil),          // 25: streamhouse.meta.v1.LayoutItem
-	(*MoveItem)(nil),            // 26: streamhouse.meta.v1.MoveItem
-	(*MirrorItem)(nil),          // 27: streamhouse.meta.v1.MirrorItem
-	(*ShareGroupItem)(nil),      // 28: streamhouse.meta.v1.ShareGroupItem
-	(*TopicMirror)(nil),         // 29: streamhouse.meta.v1.TopicMirror
+	(*Generations)(nil),         // 6: streamhouse.meta.v1.Generations
+	(*SnapshotItem)(nil),        // 7: streamhouse.meta.v1.SnapshotItem
+	(*NodeItem)(nil),            // 8: streamhouse.meta.v1.NodeItem
+	(*ShardItem)(nil),           // 9: streamhouse.meta.v1.ShardItem
+	(*TopicItem)(nil),           // 10: streamhouse.meta.v1.TopicItem
+	(*PartitionItem)(nil),       // 11: streamhouse.meta.v1.PartitionItem
+	(*SegmentRef)(nil),          // 12: streamhouse.meta.v1.SegmentRef
+	(*DeletedTopicItem)(nil),    // 13: streamhouse.meta.v1.DeletedTopicItem
+	(*GroupConfigItem)(nil),     // 14: streamhouse.meta.v1.GroupConfigItem
+	(*PlacementItem)(nil),       // 15: streamhouse.meta.v1.PlacementItem
+	(*DroppedObjectItem)(nil),   // 16: streamhouse.meta.v1.DroppedObjectItem
+	(*ObjectItem)(nil),          // 17: streamhouse.meta.v1.ObjectItem
+	(*ObjectFooter)(nil),        // 18: streamhouse.meta.v1.ObjectFooter
+	(*FooterSegment)(nil),       // 19: streamhouse.meta.v1.FooterSegment
+	nil,                         // 20: streamhouse.meta.v1.NodeItem.ListenersEntry
+	nil,                         // 21: streamhouse.meta.v1.TopicItem.ConfigEntry
+	nil,                         // 22: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*SetScaling)(nil),          // 23: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 24: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 25: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 26: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 27: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 28: streamhouse.meta.v1.MirrorItem
+	(*ShareGroupItem)(nil),      // 29: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 30: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	22, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	7,  // 3: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
-	8,  // 4: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
-	9,  // 5: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
-	10, // 6: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	12, // 7: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	15, // 8: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	16, // 9: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	23, // 10: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	14, // 11: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	24, // 12: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
-	25, // 13: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
-	26, // 14: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
-	13, // 15: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	27, // 16: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	28, // 17: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
-	0,  // 18: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	19, // 19: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
-	2,  // 20: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	20, // 21: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	29, // 22: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
-	11, // 23: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 24: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	21, // 25: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	18, // 26: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 27: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	23, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	6,  // 3: streamhouse.meta.v1.SnapshotHeader.generations:type_name -> streamhouse.meta.v1.Generations
+	8,  // 4: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
+	9,  // 5: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
+	10, // 6: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
+	11, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
+	13, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	16, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	17, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	24, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	15, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	25, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	26, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	27, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	14, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	28, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	29, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	0,  // 19: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
+	20, // 20: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	2,  // 21: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
+	21, // 22: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	30, // 23: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	12, // 24: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 25: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	22, // 26: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	19, // 27: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 28: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -2382,7 +2484,7 @@ func file_streamhouse_meta_v1_state_proto_init() {
 	file_streamhouse_meta_v1_schema_proto_init()
 	file_streamhouse_meta_v1_share_group_proto_init()
 	file_streamhouse_meta_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
-	file_streamhouse_meta_v1_state_proto_msgTypes[4].OneofWrappers = []any{
+	file_streamhouse_meta_v1_state_proto_msgTypes[5].OneofWrappers = []any{
 		(*SnapshotItem_Node)(nil),
 		(*SnapshotItem_Shard)(nil),
 		(*SnapshotItem_Topic)(nil),
@@ -2399,14 +2501,14 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_Mirror)(nil),
 		(*SnapshotItem_ShareGroup)(nil),
 	}
-	file_streamhouse_meta_v1_state_proto_msgTypes[15].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

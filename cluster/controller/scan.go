@@ -1,0 +1,95 @@
+package controller
+
+import (
+	"context"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/inventory"
+)
+
+// The janitor compares the bucket with the metadata in two ways. Once per grace period, it lists the generations that are
+// not swept, where nearly all orphans appear. The audit goes through the swept ones in batches, and finds late uploads
+// and missing objects. A small cluster is listed as a whole instead, which does both.
+
+const (
+	// scanRequests is the number of requests that listings and the audit may make on average in a generation interval,
+	// or in a grace period if that is shorter.
+	scanRequests = 2500
+	// minAuditPass is the least time between the end of one pass of the audit and the start of the next, in generation
+	// intervals. It keeps a cluster of moderate size from spending all of scanRequests.
+	minAuditPass = 24
+)
+
+// scanRecent lists the unswept generations or the whole cluster, drops the orphans, and sweeps the closed generations.
+func (j *janitor) scanRecent(ctx context.Context) error {
+	now, before := time.Now(), j.cfg.Metadata.View()
+	if before.ClusterID() == "" || now.Sub(j.lastListedAt) < j.cfg.ObjectGrace {
+		return nil
+	}
+	list := func() (*inventory.Listing, error) { return j.lister(before).Unswept(ctx, before.Generations()) }
+	if inventory.FitsOneBatch(before) && !now.Before(j.auditNotBefore) {
+		list = func() (*inventory.Listing, error) { return j.lister(before).All(ctx, 0) }
+	}
+	found, err := j.scan(ctx, before, list)
+	if err != nil {
+		return err
+	}
+	j.writeTimes.Sweep()
+	j.lastListedAt = now
+	if err := j.sweep(ctx, min(before.Generations().FirstOpen(), found.firstUnfinished)); err != nil {
+		return err
+	}
+	// Each command causes a backup, so an idle cluster records only some of its passes.
+	g := j.cfg.Metadata.View().Generations()
+	if found.listing.Complete() && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() >= time.Hour {
+		if err := j.noteAudit(ctx, 0); err != nil {
+			return err
+		}
+	}
+	return found.readErr
+}
+
+// audit scans the next batch of swept generations, if the limit on requests allows that.
+func (j *janitor) audit(ctx context.Context) error {
+	now, before := time.Now(), j.cfg.Metadata.View()
+	g := before.Generations()
+	resting := g.AuditNext == 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() < minAuditPass*j.cfg.GenerationInterval
+	if g.FirstUnswept == 0 || resting || inventory.FitsOneBatch(before) || now.Before(j.auditNotBefore) {
+		return nil
+	}
+	last := inventory.FirstOf(g.FirstUnswept) - 1
+	found, err := j.scan(ctx, before, func() (*inventory.Listing, error) {
+		return j.lister(before).Batch(ctx, min(inventory.Directory(g.AuditNext), last), last)
+	})
+	if err != nil {
+		return err
+	}
+	next := found.listing.Last + 1
+	if next > last {
+		next = 0
+	}
+	if err := j.noteAudit(ctx, next); err != nil {
+		return err
+	}
+	return found.readErr
+}
+
+func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory) error {
+	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.NoteAudit{NextDirectory: uint32(next), TimeMs: time.Now().UnixMilli()}))
+	return err
+}
+
+func (j *janitor) lister(view *fsm.View) inventory.Lister {
+	return inventory.Lister{Bucket: j.cfg.Bucket, ClusterID: view.ClusterID()}
+}
+
+// charge postpones the audit by the time in which the limit allows the given number of requests.
+func (j *janitor) charge(requests int) {
+	j.metrics.scanRequests.Add(float64(requests))
+	if now := time.Now(); j.auditNotBefore.Before(now) {
+		j.auditNotBefore = now
+	}
+	j.auditNotBefore = j.auditNotBefore.Add(min(j.cfg.GenerationInterval, j.cfg.ObjectGrace) / scanRequests * time.Duration(requests))
+}

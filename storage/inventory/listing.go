@@ -1,0 +1,145 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/segment"
+)
+
+const (
+	// BatchObjects is the number of objects after which a batch takes no further directory. It limits the memory of an
+	// audit to about 100 MB.
+	BatchObjects = 500_000
+	// batchRequests ends a batch of directories that are mostly empty.
+	batchRequests = 1000
+	// namesPerRequest is the size of a page of a listing in all supported stores.
+	namesPerRequest = 1000
+)
+
+// Listing holds the objects in a range of directories.
+type Listing struct {
+	// First and Last are the first and the last directory of the range.
+	First, Last Directory
+	// Objects holds the objects with records, by name.
+	Objects map[string]object.Attributes
+	// Requests estimates how many requests the listing took.
+	Requests int
+}
+
+// Covers reports whether the listing would have an object if it existed.
+func (l *Listing) Covers(name string) bool {
+	d, ok := directoryOf(name)
+	if !ok {
+		return l.Complete()
+	}
+	return l.First <= d && d <= l.Last
+}
+
+// Complete reports whether the listing covers the whole cluster.
+func (l *Listing) Complete() bool { return l.First == 0 && l.Last == lastDirectory }
+
+// Has reports whether the listing has found an object.
+func (l *Listing) Has(name string) bool {
+	_, ok := l.Objects[name]
+	return ok
+}
+
+// FitsOneBatch reports whether the cluster is so small that it can be listed as a whole. That takes fewer requests than
+// listing each directory.
+func FitsOneBatch(view *fsm.View) bool { return view.NumObjects() <= BatchObjects }
+
+// Lister lists the objects of one cluster.
+type Lister struct {
+	Bucket    object.Lister
+	ClusterID string
+	// Parallel is the number of directories that are listed concurrently. The default is 1.
+	Parallel int
+}
+
+// All lists the whole cluster, but keeps only the objects from a directory on. It finds every generation, even one that
+// the metadata does not know.
+func (ls Lister) All(ctx context.Context, first Directory) (*Listing, error) {
+	l := &Listing{First: first, Last: lastDirectory, Objects: make(map[string]object.Attributes)}
+	return l, ls.walk(ctx, ls.ClusterID+"/", l, new(sync.Mutex), l.Covers)
+}
+
+// Unswept lists the generations that are not swept. The metadata may be a backup, so it continues beyond the newest
+// generation until one is empty.
+func (ls Lister) Unswept(ctx context.Context, g fsm.Generations) (*Listing, error) {
+	if g.FirstUnswept == 0 {
+		return ls.All(ctx, 0)
+	}
+	l := &Listing{First: FirstOf(g.FirstUnswept), Last: lastDirectory, Objects: make(map[string]object.Attributes)}
+	for generation := g.FirstUnswept; ; generation++ {
+		before := len(l.Objects)
+		if err := ls.walk(ctx, FirstOf(generation).prefix(ls.ClusterID), l, new(sync.Mutex), nil); err != nil {
+			return nil, err
+		}
+		if generation > g.Newest && len(l.Objects) == before {
+			return l, nil
+		}
+	}
+}
+
+// Batch lists consecutive directories, starting at from, until it has listed to or the batch is full. It goes backward
+// if to is below from.
+func (ls Lister) Batch(ctx context.Context, from, to Directory) (*Listing, error) {
+	l := &Listing{First: from, Last: from, Objects: make(map[string]object.Attributes)}
+	var mu sync.Mutex // guards l and the variables below
+	next, exhausted := from, false
+	take := func() (d Directory, ok bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		if exhausted || len(l.Objects) >= BatchObjects || l.Requests >= batchRequests {
+			return 0, false
+		}
+		d, exhausted = next, next == to
+		l.First, l.Last = min(l.First, d), max(l.Last, d)
+		if to < from {
+			next--
+		} else {
+			next++
+		}
+		return d, true
+	}
+	eg, ctx := errgroup.WithContext(ctx)
+	for range max(ls.Parallel, 1) {
+		eg.Go(func() error {
+			for d, ok := take(); ok; d, ok = take() {
+				if err := ls.walk(ctx, d.prefix(ls.ClusterID), l, &mu, nil); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return l, eg.Wait()
+}
+
+// walk adds the objects under a prefix to a listing that mu guards. If keep is not nil, it selects the objects.
+func (ls Lister) walk(ctx context.Context, prefix string, l *Listing, mu *sync.Mutex, keep func(name string) bool) error {
+	names := 0
+	err := object.Walk(ctx, ls.Bucket, prefix, func(a object.Attributes) error {
+		names++
+		if strings.HasSuffix(a.Name, segment.NameSuffix) && (keep == nil || keep(a.Name)) {
+			mu.Lock()
+			defer mu.Unlock()
+			l.Objects[a.Name] = a
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("list %s: %w", prefix, err)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	l.Requests += names/namesPerRequest + 1
+	return nil
+}
