@@ -27,7 +27,7 @@ func (v *View) Check() error {
 	if g := v.generations; g.FirstUnswept > g.FirstOpen() {
 		return fmt.Errorf("the generations below %d are swept, but generation %d is open", g.FirstUnswept, g.FirstOpen())
 	}
-	for _, check := range []func() error{v.checkNodes, v.checkShards, v.checkTopics, v.checkLayout, v.checkMoves, v.checkDeleted, v.checkPlacements, v.checkObjects, v.checkMirrors} {
+	for _, check := range []func() error{v.checkNodes, v.checkShards, v.checkTopics, v.checkLayout, v.checkMoves, v.checkDeleted, v.checkPlacements, v.checkReferences, v.checkObjects, v.checkMirrors} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -209,12 +209,43 @@ func (v *View) checkDeleted() error {
 	return nil
 }
 
+// checkReferences verifies the page references and the release queues.
+func (v *View) checkReferences() error {
+	if counted := v.countSealed(); counted != v.sealed {
+		return fmt.Errorf("page references total %+v, but the recorded totals are %+v", counted, v.sealed)
+	}
+	var previous Reference
+	for ref := range v.References() {
+		p, exists := v.Partition(ref.PartitionID)
+		switch {
+		case !IsPage(ref.Object) || ref.Page.Segments < 1 || ref.Page.Segments > MaxPageEntries || ref.EndOffset <= ref.BaseOffset:
+			return fmt.Errorf("page %q: invalid reference to %d segments with offsets %d to %d",
+				ref.Object, ref.Page.Segments, ref.BaseOffset, ref.EndOffset)
+		case ref.Page.LastGeneration >= v.generations.FirstUnswept:
+			return fmt.Errorf("page %q: has objects of generation %d, which is not swept", ref.Object, ref.Page.LastGeneration)
+		case ref.DeletedMs == 0 && (!exists || ref.EndOffset <= p.LogStart || ref.EndOffset >= p.UploadedEnd):
+			return fmt.Errorf("page %q: has the last segment of partition id %d, or no retained one", ref.Object, ref.PartitionID)
+		case ref.DeletedMs != 0 && exists && ref.EndOffset > p.LogStart:
+			return fmt.Errorf("page %q: is released, but has retained offsets of partition id %d", ref.Object, ref.PartitionID)
+		case ref.DeletedMs != 0 && previous.DeletedMs != 0 && ref.PartitionID == previous.PartitionID && ref.BaseOffset < previous.EndOffset:
+			return fmt.Errorf("page %q: is out of order in the release queue of partition id %d", ref.Object, ref.PartitionID)
+		}
+		previous = ref
+	}
+	return nil
+}
+
 // checkObjects verifies that the reference count of each object matches the manifest.
 func (v *View) checkObjects() error {
 	live := make(map[string]uint32, v.objects.Len())
 	for p := range v.partitions.Values() {
 		for i := range p.Segments {
 			live[p.Segments[i].Object]++
+		}
+	}
+	for queue := range v.ReleaseQueues() {
+		for i := range queue {
+			live[queue[i].Object]++
 		}
 	}
 	unused := 0
@@ -226,10 +257,13 @@ func (v *View) checkObjects() error {
 		if _, ok := v.dropped.Get(name); ok {
 			return fmt.Errorf("object %q: is both tracked and marked for deletion", name)
 		}
-		if _, ok := v.unused.Get(name); ok != (o.live == 0) {
+		if _, ok := v.unused.Get(name); ok == o.listed() {
 			return fmt.Errorf("object %q: has %d live segments, which contradicts the unused set (listed: %t)", name, o.live, ok)
 		}
-		if o.live == 0 {
+		if _, ok := v.split.Get(name); ok != o.isSplit() {
+			return fmt.Errorf("object %q: has %d sealed segments, which contradicts the split set (listed: %t)", name, o.sealed, ok)
+		}
+		if !o.listed() {
 			unused++
 		}
 	}

@@ -76,10 +76,12 @@ func (v *View) HasUnsweptObjects() bool {
 			from = GenerationPrefix(v.clusterID, generation)
 		}
 		for name := range v.objects.From(from) {
-			if GenerationOf(name) == generation && !IsLost(name) {
+			if GenerationOf(name) != generation {
+				break
+			}
+			if !IsLost(name) {
 				return true
 			}
-			break
 		}
 	}
 	return false
@@ -111,9 +113,10 @@ func (m *mutation) noteAudit(c *metav1.NoteAudit) *Rejection {
 	return nil
 }
 
-// checkOpen rejects an object of a closed generation. The retry of a commit that has succeeded is exempt.
+// checkOpen rejects an object of a closed generation. The retry of a commit that has succeeded is exempt, unless some
+// of the object's segments are sealed. They would not be found, and would count as dead bytes.
 func (v *View) checkOpen(field, name string) *Rejection {
-	if v.generations.Closed(name) && !v.ObjectListed(name) {
+	if v.generations.Closed(name) && (!v.ObjectListed(name) || v.ObjectHasSealed(name)) {
 		return invalid(field, "object %s belongs to generation %d, but the oldest open generation is %d",
 			name, GenerationOf(name), v.generations.FirstOpen())
 	}

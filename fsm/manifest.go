@@ -8,12 +8,19 @@ import (
 func init() {
 	declare((*mutation).commitSegments, commandRules{})
 	declare((*mutation).trimPartition, commandRules{})
-	declare((*mutation).dropObjects, commandRules{})
 }
 
 // maxSegmentBytes limits the size of a segment so that sums of sizes cannot overflow. It is far above the size of any
 // upload.
 const maxSegmentBytes = 1 << 40
+
+// maxBytes returns the limit on the size of a segment or a page reference.
+func (s *Segment) maxBytes() uint64 {
+	if s.Sealed() {
+		return MaxPageEntries * maxSegmentBytes
+	}
+	return maxSegmentBytes
+}
 
 // validateSegments checks the segments of a new object. Only a merge may write a segment without bytes.
 func validateSegments(segments []*metav1.SegmentEntry, objectBytes uint64) *Rejection {
@@ -118,33 +125,6 @@ func (m *mutation) commitSegment(object string, shard uint32, e *metav1.SegmentE
 	return metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED
 }
 
-func (m *mutation) setObject(name string, o object) {
-	m.objects = m.objects.Set(name, o)
-	if o.live == 0 {
-		m.unused = m.unused.Set(name, struct{}{})
-	} else {
-		m.unused = m.unused.Delete(name)
-	}
-}
-
-// withDeadBytes records that an object holds bytes that are no longer needed. The earliest time counts, because it
-// determines when the object must be purged.
-func (m *mutation) withDeadBytes(o object, nowMs int64) object {
-	if m.featureLevel >= FeatureLevelMerges && o.deadSinceMs == 0 {
-		o.deadSinceMs = nowMs
-	}
-	return o
-}
-
-// releaseSegments decrements the reference counts of the segments' objects.
-func (m *mutation) releaseSegments(segments []Segment, nowMs int64) {
-	for i := range segments {
-		o, _ := m.objects.Get(segments[i].Object)
-		o.live--
-		m.setObject(segments[i].Object, m.withDeadBytes(o, nowMs))
-	}
-}
-
 // trimPartition advances the log start offset and releases the segments that lie entirely below it.
 func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 	known, ok := m.Partition(c.GetPartitionId())
@@ -163,67 +143,27 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 	}
 	p := *known
 	p.LogStart = start
-	n := 0
-	for n < len(p.Segments) && p.Segments[n].EndOffset <= start {
-		p.segmentBytes -= int64(p.Segments[n].SizeBytes)
-		n++
-	}
-	m.releaseSegments(p.Segments[:n], c.GetTimeMs())
-	p.Segments = p.Segments[n:]
-	if len(p.Segments) == 0 {
-		p.Segments = nil
-	} else if first := &p.Segments[0]; first.BaseOffset < start {
-		o, _ := m.objects.Get(first.Object)
-		m.setObject(first.Object, m.withDeadBytes(o, c.GetTimeMs()))
-	}
+	m.releaseTrimmed(&p, c.GetTimeMs())
 	m.setResized(&p)
 	return nil
 }
 
-// dropObjects marks objects for deletion. It skips objects that have live segments. An object that is in doubt is forgotten
-// instead. It then is an unknown object of an earlier recovery epoch, which the janitor reports and leaves to the operator.
-func (m *mutation) dropObjects(c *metav1.DropObjects) *Rejection {
-	for _, name := range c.GetObjects() {
-		if r := validateString("objects", name, true); r != nil {
-			return r
-		}
+// releaseTrimmed removes the segments below the log start offset from a partition that is not in a View yet. If that
+// offset is inside a page reference, the rest of the work waits until the reference is unsealed.
+func (m *mutation) releaseTrimmed(p *Partition, nowMs int64) {
+	n := p.SegmentIndex(p.LogStart)
+	p.segmentBytes -= int64(totalBytes(p.Segments[:n]))
+	m.releaseSegments(p.Segments[:n], nowMs)
+	m.enqueue(p.ID, p.Segments[:n], nowMs)
+	p.Segments, p.trimmedMs = p.Segments[n:], 0
+	switch {
+	case len(p.Segments) == 0:
+		p.Segments = nil
+	case p.Segments[0].BaseOffset >= p.LogStart:
+	case p.Segments[0].Sealed():
+		p.trimmedMs = nowMs
+	default:
+		o, _ := m.objects.Get(p.Segments[0].Object)
+		m.setObject(p.Segments[0].Object, m.withDeadBytes(o, nowMs))
 	}
-	for _, name := range c.GetObjects() {
-		if o, ok := m.objects.Get(name); ok {
-			if o.live > 0 {
-				continue
-			}
-			m.objects = m.objects.Delete(name)
-			m.unused = m.unused.Delete(name)
-			if o.inDoubt {
-				continue
-			}
-		}
-		if _, ok := m.dropped.Get(name); !ok {
-			m.dropped = m.dropped.Set(name, m.newMarker(c.GetTimeMs()))
-		}
-		m.result.Dropped = append(m.result.Dropped, name)
-	}
-	return nil
-}
-
-// ObjectUnneeded reports whether an object that the metadata does not list is provably unneeded. That is the case if
-// each of its segments belongs to a deleted partition, or covers offsets that are stored in another object or were
-// trimmed. An object with an unknown partition or offset may still be needed, because the metadata itself may be
-// incomplete.
-func (v *View) ObjectUnneeded(footer *metav1.ObjectFooter) bool {
-	if footer.GetClusterId() != v.clusterID {
-		return false
-	}
-	for _, s := range footer.GetSegments() {
-		id := s.GetEntry().GetPartitionId()
-		p, ok := v.Partition(id)
-		switch {
-		case !ok && id < v.nextPartition: // Ids are allocated in order, so the partition was deleted.
-		case ok && string(p.TopicUUID[:]) == string(s.GetTopicUuid()) && s.GetEntry().GetEndOffset() <= p.NextBase():
-		default:
-			return false
-		}
-	}
-	return true
 }

@@ -49,7 +49,7 @@ func (m *mutation) mergeRun(c *metav1.MergeSegments, e *metav1.SegmentEntry) met
 		return metav1.SegmentOutcome_SEGMENT_OUTCOME_NO_PARTITION
 	}
 	seg := newSegment(c.GetObject(), e)
-	from := sort.Search(len(known.Segments), func(i int) bool { return known.Segments[i].EndOffset > seg.BaseOffset })
+	from := known.SegmentIndex(seg.BaseOffset)
 	to := sort.Search(len(known.Segments), func(i int) bool { return known.Segments[i].BaseOffset >= seg.EndOffset })
 	run := known.Segments[from:to]
 	if len(run) == 1 && run[0] == seg {
@@ -86,7 +86,7 @@ func (p *Partition) isWholeRun(run []Segment, seg *Segment) bool {
 // inObjects reports whether all segments of run are in the given objects. A lost range is in no object. Merging it would
 // hide the loss from readers.
 func inObjects(run []Segment, objects []string) bool {
-	return !slices.ContainsFunc(run, func(s Segment) bool { return IsLost(s.Object) || !slices.Contains(objects, s.Object) })
+	return !slices.ContainsFunc(run, func(s Segment) bool { return IsLost(s.Object) || s.Sealed() || !slices.Contains(objects, s.Object) })
 }
 
 // isCopy reports whether seg can hold all records of run from its own base offset on. Batches are copied byte for byte,

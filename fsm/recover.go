@@ -143,6 +143,8 @@ type rebuild struct {
 	rejected          map[string]string
 	featureLevel      uint32
 	generations       Generations
+	// queues holds nothing but the release queues.
+	queues View
 	// lacksFooter means that an object that the backup does not list has no usable footer.
 	lacksFooter bool
 	// fresh holds the partitions that are newer than the backup, by topic UUID.
@@ -188,7 +190,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		return nil, fmt.Errorf("invalid shard count %d: must be between 1 and %d", r.Shards, MaxShards)
 	}
 	rb.recoverLayout()
-	rb.generations = rb.base.generations
+	rb.generations, rb.queues.released = rb.base.generations, rb.base.released
 	rb.nextPartitionID, rb.featureLevel = rb.base.nextPartition, max(rb.base.featureLevel, FeatureLevelRecovery)
 	if r.Schemas != nil && r.Schemas.Revision() > 0 || r.LostSchemaChanges > 0 {
 		rb.featureLevel = max(rb.featureLevel, FeatureLevelSchemas)
@@ -219,6 +221,9 @@ func (rb *rebuild) addObject(o *FoundObject) {
 			rb.listedRecords[listedKey{o.Name, s.GetEntry().GetPartitionId()}] = s.GetRecords()
 		}
 		return // The backup is authoritative for this object.
+	}
+	if rb.mayBeSealed(o) {
+		return
 	}
 	if o.Footer == nil || o.Footer.GetClusterId() != rb.in.ClusterID {
 		rb.result.skip(o, "it is not in the metadata backup, and its footer is unreadable or belongs to another cluster")
@@ -380,6 +385,12 @@ func (rb *rebuild) view() (*View, error) {
 				live[p.Segments[i].Object]++
 			}
 			b.partitions.Set(id, p)
+		}
+	}
+	b.released = rb.queues.released
+	for queue := range rb.queues.ReleaseQueues() {
+		for i := range queue {
+			live[queue[i].Object]++
 		}
 	}
 	rb.addObjects(b, live)

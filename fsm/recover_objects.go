@@ -23,7 +23,7 @@ func (r *Recovery) ListedFootersNeeded() map[string]bool {
 			}
 			seen[p.ID] = true
 			for k := range p.Segments {
-				if p.Segments[k].Merged() {
+				if p.Segments[k].Merged() && !p.Segments[k].Sealed() {
 					names[p.Segments[k].Object] = true
 				}
 			}
@@ -38,6 +38,8 @@ func (rb *rebuild) defect(name string) string {
 	switch {
 	case IsLost(name):
 		return "no object contains these offsets"
+	case !exists && IsPage(name):
+		return "both copies of the page that locates these offsets are corrupt or missing"
 	case !exists:
 		return "the object is missing"
 	case uint64(max(o.SizeBytes, 0)) != rb.objectBytes(name):
@@ -102,9 +104,14 @@ func (rb *rebuild) addObjects(b *viewBuilder, live map[string]uint32) {
 		}
 		known, _ := rb.base.objects.Get(name)
 		o.inDoubt = (known.inDoubt || rb.inDoubt[name]) && b.v.featureLevel >= FeatureLevelMerges
-		b.objects.Set(name, o)
-		if o.live == 0 {
-			b.unused.Set(name, struct{}{})
+		if o.sealed, o.releasedMs = known.sealed, known.releasedMs; o.sealed > 0 && o.live != known.live {
+			o.releasedMs = max(o.releasedMs, rb.in.TimeMs, 1) // The reference count in the pages is now wrong.
+		}
+		b.object(name, o)
+	}
+	for name, o := range rb.base.objects.All() {
+		if o.sealed > 0 {
+			add(name)
 		}
 	}
 	for name := range live {

@@ -30,10 +30,10 @@ func (rb *rebuild) rebuildPartitions() error {
 // rebuildPartition chooses a partition's segments from those that the backup lists and those that were found.
 func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	found = dropSuperseded(found, rb.in.Epochs, func(s *candidate) { rb.reject(s, "its offsets were reassigned after a later recovery") })
-	found = rb.dropMirroredOrphans(p, found)
+	found = rb.dropUnderReferences(p, rb.dropMirroredOrphans(p, found))
 	listed := rb.listedCandidates(p)
 	usable, corrupt := adoptRepairs(listed, found, rb.base.recoveryID)
-	all := slices.Concat(listed, usable, corrupt)
+	all := slices.DeleteFunc(slices.Concat(listed, usable, corrupt), func(s *candidate) bool { return s.Sealed() })
 	usable = rb.dropStranded(p, dropLostRaces(usable, p.NextBase()))
 
 	if _, known := rb.base.Partition(p.ID); !known && len(usable) > 0 {
@@ -50,6 +50,7 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 		p.CompactedEnd, p.Tombstones = 0, Tombstones{}
 	}
 	rb.abandonAtEarlierRecoveries(chosen)
+	rb.releaseTrimmedReferences(p)
 	p.Segments = rb.withPlaceholders(p, chosen)
 
 	gaps := rb.gaps(p)
@@ -70,7 +71,9 @@ func (rb *rebuild) listedCandidates(p *Partition) []*candidate {
 		if !ok {
 			records = s.EndOffset - s.BaseOffset
 		}
-		listed[i] = &candidate{Segment: s, records: records, compactedMs: p.CompactedMs, listed: true, missing: rb.defect(s.Object) != ""}
+		// A reference stays even if its page is missing, because it alone keeps its objects from being deleted.
+		missing := !s.Sealed() && rb.defect(s.Object) != ""
+		listed[i] = &candidate{Segment: s, records: records, compactedMs: p.CompactedMs, listed: true, missing: missing}
 	}
 	return listed
 }
@@ -206,7 +209,7 @@ func fillLostTimestamps(p *Partition) error {
 		if IsLost(s.Object) && i > 0 {
 			s.MaxTimestampMs = p.Segments[i-1].MaxTimestampMs
 		}
-		if s.EndOffset <= s.BaseOffset || s.SizeBytes > maxSegmentBytes {
+		if s.EndOffset <= s.BaseOffset || s.SizeBytes > s.maxBytes() {
 			return fmt.Errorf("partition id %d: object %s has an invalid segment of %d bytes with offsets %d to %d",
 				p.ID, s.Object, s.SizeBytes, s.BaseOffset, s.EndOffset)
 		}

@@ -27,7 +27,7 @@ func (rb *rebuild) abandonAtEarlierRecoveries(chosen []*candidate) {
 	for i := 1; i < len(chosen); i++ {
 		s, next := chosen[i-1], chosen[i]
 		epoch := max(s.epoch, rb.base.recoveryID)
-		if !s.Transactions.HasOpen || next.epoch <= epoch || next.ListsAbortedBelow(s.Transactions.UnstableFrom+1) {
+		if s.Sealed() || !s.Transactions.HasOpen || next.epoch <= epoch || next.ListsAbortedBelow(s.Transactions.UnstableFrom+1) {
 			continue
 		}
 		if _, resumedBy := resumedBetween(chosen[i:i+1], epoch, rb.in.Epochs); resumedBy == s.EndOffset {

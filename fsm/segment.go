@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
-// Segment is a contiguous range of a partition's batches inside an object.
+// Segment is a contiguous range of a partition's batches inside an object, or a page reference.
 type Segment struct {
 	Object         string
 	BaseOffset     int64
@@ -28,6 +28,8 @@ type Segment struct {
 	Level uint32
 	// Transactions summarizes the transactions that the index lists.
 	Transactions SegmentTransactions
+	// Page is set in a page reference. Callers must not modify it.
+	Page *Page
 }
 
 // Merged reports whether a merge, a purge or a compaction wrote the segment.
@@ -63,7 +65,7 @@ func ulidMs(text string) int64 {
 
 // Ref returns the segment as a protobuf message.
 func (s *Segment) Ref(partitionID uint64) *metav1.SegmentRef {
-	return &metav1.SegmentRef{Object: s.Object, Entry: &metav1.SegmentEntry{
+	return &metav1.SegmentRef{Object: s.Object, Page: s.Page.proto(), Entry: &metav1.SegmentEntry{
 		PartitionId:    partitionID,
 		BaseOffset:     s.BaseOffset,
 		EndOffset:      s.EndOffset,

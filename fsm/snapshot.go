@@ -219,6 +219,7 @@ func (sw *snapshotWriter) partition(p *Partition) {
 		Pinned:      p.Pinned,
 
 		PromotedEndOffset: p.promotedEnd,
+		TrimmedMs:         p.trimmedMs,
 	}
 	rest := p.Segments
 	for {
@@ -257,7 +258,15 @@ func (sw *snapshotWriter) objects(v *View) {
 	for name, o := range v.objects.All() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Object{Object: &metav1.ObjectItem{
 			Object: name, ObjectBytes: o.bytes, LiveSegments: o.live, DeadSinceMs: o.deadSinceMs, InDoubt: o.inDoubt,
+			SealedSegments: o.sealed, ReleasedMs: o.releasedMs,
 		}}})
+	}
+	for queue := range v.ReleaseQueues() {
+		for i := range queue {
+			sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_ReleasedPage{ReleasedPage: &metav1.ReleasedPageItem{
+				Reference: queue[i].Ref(queue[i].PartitionID), DeletedMs: queue[i].DeletedMs,
+			}}})
+		}
 	}
 	for name, d := range v.dropped.All() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_DroppedObject{DroppedObject: &metav1.DroppedObjectItem{

@@ -182,6 +182,7 @@ func (m *mutation) removeTopic(t *Topic, nowMs int64) {
 		homes[number] = home{shard: p.Shard, epochOffset: p.epochOffset}
 		shards[p.Shard].partitions--
 		m.releaseSegments(p.Segments, nowMs)
+		m.enqueue(id, p.Segments, nowMs)
 		m.partitions = m.partitions.Delete(id)
 	}
 	if m.featureLevel >= FeatureLevelSafeguards {

@@ -89,7 +89,8 @@ type Partition struct {
 	LogStart int64
 	// UploadedEnd is the end offset of the last uploaded segment. It never decreases.
 	UploadedEnd int64
-	// Segments are contiguous and sorted by base offset. All of them end after LogStart.
+	// Segments are contiguous and sorted by base offset. All of them end after LogStart. An element may be a page
+	// reference that stands for many segments, but the last one never is; see Segment.Sealed.
 	Segments []Segment
 	// CompactedEnd is the end offset of the last compaction pass, which finished at CompactedMs. Below it, each key has at
 	// most one record, and readers must not use the local logs, which still have the removed records.
@@ -104,6 +105,7 @@ type Partition struct {
 	epochOffset  int32 // see View.LeaderEpoch
 	promotedEnd  int64 // see View.MirroredEnd
 	segmentBytes int64
+	trimmedMs    int64 // when LogStart last advanced, if it is inside a page reference
 }
 
 // SegmentBytes returns the total size of the partition's segments.
@@ -112,9 +114,14 @@ func (p *Partition) SegmentBytes() int64 { return p.segmentBytes }
 // NextBase returns the base offset that the next segment must have.
 func (p *Partition) NextBase() int64 { return max(p.UploadedEnd, p.LogStart) }
 
-// FindSegment returns the segment that holds offset.
+// SegmentIndex returns the index of the first element of Segments that ends after offset, or their number.
+func (p *Partition) SegmentIndex(offset int64) int {
+	return sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > offset })
+}
+
+// FindSegment returns the segment or the page reference that holds offset.
 func (p *Partition) FindSegment(offset int64) (*Segment, bool) {
-	i := sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > offset })
+	i := p.SegmentIndex(offset)
 	if i == len(p.Segments) || p.Segments[i].BaseOffset > offset {
 		return nil, false
 	}
@@ -135,14 +142,4 @@ type DeletedTopic struct {
 type DroppedObject struct {
 	Name      string
 	DroppedMs int64
-}
-
-// object describes an object that was named in CommitSegments and is not marked for deletion.
-type object struct {
-	bytes uint64
-	live  uint32 // number of its segments in the manifest
-	// deadSinceMs is when the object first held bytes that are no longer needed. It is recorded from FeatureLevelMerges on.
-	deadSinceMs int64
-	// inDoubt is set if a recovery found a segment in the object that may be the only copy of its records.
-	inDoubt bool
 }

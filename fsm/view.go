@@ -48,6 +48,10 @@ type View struct {
 	objects persistent.SortedMap[string, object]
 	unused  persistent.SortedMap[string, struct{}] // objects without live segments
 	dropped persistent.SortedMap[string, marker]   // objects marked for deletion
+	split   persistent.SortedMap[string, struct{}] // see SplitObjects
+	// released holds the release queue of each partition id.
+	released persistent.SortedMap[uint64, []Reference]
+	sealed   SealedTotals
 	// commitFloor is the highest index of a marker that was removed. floorsSinceIndex is the index of the switch to
 	// FeatureLevelFloors, and stands in for the indexes of older markers. A recovery starts a new log, and resets both.
 	commitFloor, floorsSinceIndex uint64
@@ -210,10 +214,12 @@ func (v *View) DroppedObjects() iter.Seq[DroppedObject] {
 // NumDroppedObjects returns the number of objects that are marked for deletion.
 func (v *View) NumDroppedObjects() int { return v.dropped.Len() }
 
-// NumObjects returns the number of objects that the metadata expects in the bucket.
-func (v *View) NumObjects() int64 { return int64(v.objects.Len() + v.dropped.Len()) }
+// NumObjects estimates the number of objects in the bucket. It is too high if some are partly sealed.
+func (v *View) NumObjects() int64 {
+	return int64(v.objects.Len()+v.dropped.Len()) + v.sealed.Usage.Objects()
+}
 
-// ListedObjects iterates over the objects that the manifest refers to, in order of their names.
+// ListedObjects iterates over the objects and pages that the manifest refers to from memory, in order of their names.
 func (v *View) ListedObjects() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for name, o := range v.objects.All() {
@@ -235,7 +241,8 @@ func (v *View) UnusedObjects() iter.Seq[string] {
 	}
 }
 
-// ObjectKnown reports whether an object is listed in the manifest, unused, or marked for deletion.
+// ObjectKnown reports whether an object is listed in the manifest, unused, or marked for deletion. An object is
+// unknown while all its segments are sealed; see MayBeSealed.
 func (v *View) ObjectKnown(name string) bool {
 	if _, ok := v.objects.Get(name); ok {
 		return true
@@ -250,11 +257,11 @@ func (v *View) ObjectDropped(name string) bool {
 	return ok
 }
 
-// ObjectListed reports whether the manifest lists a segment in the object. Its cost does not depend on the number of
+// ObjectListed reports whether the manifest lists a segment in a known object. Its cost does not depend on the number of
 // segments.
 func (v *View) ObjectListed(name string) bool {
 	o, ok := v.objects.Get(name)
-	return ok && o.live > 0
+	return ok && o.listed()
 }
 
 // ObjectBytes returns the size that an object had when it was committed.

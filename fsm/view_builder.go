@@ -22,6 +22,8 @@ type viewBuilder struct {
 	objects      *immutable.SortedMapBuilder[string, object]
 	unused       *immutable.SortedMapBuilder[string, struct{}]
 	dropped      *immutable.SortedMapBuilder[string, marker]
+	split        *immutable.SortedMapBuilder[string, struct{}]
+	released     persistent.SortedMap[uint64, []Reference]
 	placements   placements
 	access       *access.State
 	schemas      *schemas.State
@@ -41,6 +43,8 @@ func newViewBuilder() *viewBuilder {
 		objects:      immutable.NewSortedMapBuilder[string, object](nil),
 		unused:       immutable.NewSortedMapBuilder[string, struct{}](nil),
 		dropped:      immutable.NewSortedMapBuilder[string, marker](nil),
+		split:        immutable.NewSortedMapBuilder[string, struct{}](nil),
+		released:     persistent.NewSortedMap[uint64, []Reference](),
 		placements:   newPlacements(),
 		names:        make(map[string]string),
 		access:       access.New(),
@@ -59,6 +63,9 @@ func (b *viewBuilder) view() *View {
 	v.objects = persistent.BuildSorted(b.objects)
 	v.unused = persistent.BuildSorted(b.unused)
 	v.dropped = persistent.BuildSorted(b.dropped)
+	v.split = persistent.BuildSorted(b.split)
+	v.released = b.released
+	v.sealed = v.countSealed()
 	v.access = b.access
 	v.schemas = b.schemas
 	v.placements = b.placements
@@ -133,13 +140,14 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 		b.dropped.Set(it.DroppedObject.GetObject(), marker{timeMs: it.DroppedObject.GetDroppedMs(), index: it.DroppedObject.GetIndex()})
 		return nil
 	case *metav1.SnapshotItem_Object:
-		name := b.intern(it.Object.GetObject())
-		b.objects.Set(name, object{
-			bytes: it.Object.GetObjectBytes(), live: it.Object.GetLiveSegments(), deadSinceMs: it.Object.GetDeadSinceMs(), inDoubt: it.Object.GetInDoubt(),
+		o := it.Object
+		b.object(b.intern(o.GetObject()), object{
+			bytes: o.GetObjectBytes(), live: o.GetLiveSegments(), sealed: o.GetSealedSegments(), deadSinceMs: o.GetDeadSinceMs(),
+			releasedMs: o.GetReleasedMs(), inDoubt: o.GetInDoubt(),
 		})
-		if it.Object.GetLiveSegments() == 0 {
-			b.unused.Set(name, struct{}{})
-		}
+		return nil
+	case *metav1.SnapshotItem_ReleasedPage:
+		b.releasedPage(it.ReleasedPage)
 		return nil
 	case *metav1.SnapshotItem_Access:
 		b.access, err = b.access.Apply(it.Access)
@@ -156,6 +164,23 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 	default:
 		return fmt.Errorf("unknown item type %T", it)
 	}
+}
+
+func (b *viewBuilder) object(name string, o object) {
+	b.objects.Set(name, o)
+	if !o.listed() {
+		b.unused.Set(name, struct{}{})
+	}
+	if o.isSplit() {
+		b.split.Set(name, struct{}{})
+	}
+}
+
+func (b *viewBuilder) releasedPage(item *metav1.ReleasedPageItem) {
+	id := item.GetReference().GetEntry().GetPartitionId()
+	queue, _ := b.released.Get(id)
+	ref := Reference{Segment: newReference(item.GetReference()), PartitionID: id, DeletedMs: item.GetDeletedMs()}
+	b.released = b.released.Set(id, append(queue, ref))
 }
 
 func (b *viewBuilder) intern(name string) string {
@@ -220,11 +245,14 @@ func (b *viewBuilder) partition(p *metav1.PartitionItem) error {
 	}
 	b.lastPartition.Segments = slices.Grow(b.lastPartition.Segments, len(p.GetSegments()))
 	for _, ref := range p.GetSegments() {
-		if ref.GetEntry().GetSizeBytes() > maxSegmentBytes {
-			return fmt.Errorf("partition id %d: segment size of %d bytes exceeds the limit of %d bytes",
-				p.GetPartitionId(), ref.GetEntry().GetSizeBytes(), maxSegmentBytes)
+		seg := newSegment(ref.GetObject(), ref.GetEntry())
+		if ref.GetPage() != nil {
+			seg = newReference(ref)
 		}
-		seg := newSegment(b.intern(ref.GetObject()), ref.GetEntry())
+		if seg.Object = b.intern(seg.Object); seg.SizeBytes > seg.maxBytes() {
+			return fmt.Errorf("partition id %d: segment size of %d bytes exceeds the limit of %d bytes",
+				p.GetPartitionId(), seg.SizeBytes, seg.maxBytes())
+		}
 		b.lastPartition.Segments = append(b.lastPartition.Segments, seg)
 		b.lastPartition.segmentBytes += int64(seg.SizeBytes)
 	}
@@ -259,6 +287,7 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 		Pinned:       p.GetPinned(),
 		epochOffset:  p.GetEpochOffset(),
 		promotedEnd:  p.GetPromotedEndOffset(),
+		trimmedMs:    p.GetTrimmedMs(),
 	}
 	b.partitions.Set(b.lastPartition.ID, b.lastPartition)
 	return nil

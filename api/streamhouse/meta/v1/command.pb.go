@@ -135,6 +135,8 @@ type Command struct {
 	//	*Command_OpenGeneration
 	//	*Command_SweepGenerations
 	//	*Command_NoteAudit
+	//	*Command_SealSegments
+	//	*Command_UnsealSegments
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -555,6 +557,24 @@ func (x *Command) GetNoteAudit() *NoteAudit {
 	return nil
 }
 
+func (x *Command) GetSealSegments() *SealSegments {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SealSegments); ok {
+			return x.SealSegments
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUnsealSegments() *UnsealSegments {
+	if x != nil {
+		if x, ok := x.Command.(*Command_UnsealSegments); ok {
+			return x.UnsealSegments
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -727,6 +747,14 @@ type Command_NoteAudit struct {
 	NoteAudit *NoteAudit `protobuf:"bytes,45,opt,name=note_audit,json=noteAudit,proto3,oneof"`
 }
 
+type Command_SealSegments struct {
+	SealSegments *SealSegments `protobuf:"bytes,46,opt,name=seal_segments,json=sealSegments,proto3,oneof"`
+}
+
+type Command_UnsealSegments struct {
+	UnsealSegments *UnsealSegments `protobuf:"bytes,47,opt,name=unseal_segments,json=unsealSegments,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -810,6 +838,10 @@ func (*Command_OpenGeneration) isCommand_Command() {}
 func (*Command_SweepGenerations) isCommand_Command() {}
 
 func (*Command_NoteAudit) isCommand_Command() {}
+
+func (*Command_SealSegments) isCommand_Command() {}
+
+func (*Command_UnsealSegments) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -2221,11 +2253,14 @@ func (x *TrimPartition) GetMirrored() bool {
 // DropObjects marks objects for deletion, after which their names cannot be added to the manifest. It skips objects
 // that the manifest still refers to.
 type DropObjects struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Objects       []string               `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	TimeMs        int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Objects []string               `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	TimeMs  int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The segments in the object's footer, if the command names only one object. From feature level 19, an unknown object
+	// of a swept generation is skipped unless they prove that it is not sealed.
+	OrphanSegments []*SegmentEntry `protobuf:"bytes,3,rep,name=orphan_segments,json=orphanSegments,proto3" json:"orphan_segments,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DropObjects) Reset() {
@@ -2270,6 +2305,13 @@ func (x *DropObjects) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *DropObjects) GetOrphanSegments() []*SegmentEntry {
+	if x != nil {
+		return x.OrphanSegments
+	}
+	return nil
 }
 
 // ForgetObjects removes the deletion markers of deleted objects. From feature level 18, it raises the commit floor.
@@ -2545,7 +2587,7 @@ type Result struct {
 	TopicUuid []byte `protobuf:"bytes,3,opt,name=topic_uuid,json=topicUuid,proto3" json:"topic_uuid,omitempty"`
 	// For CommitSegments, ReplaceSegments and MergeSegments: one outcome per segment, in order.
 	Segments []SegmentOutcome `protobuf:"varint,4,rep,packed,name=segments,proto3,enum=streamhouse.meta.v1.SegmentOutcome" json:"segments,omitempty"`
-	// For DropObjects: the objects that were marked for deletion.
+	// For DropObjects and UnsealSegments: the objects that were marked for deletion.
 	Dropped []string `protobuf:"bytes,5,rep,name=dropped,proto3" json:"dropped,omitempty"`
 	// For Batch: one result for each command, in order.
 	Results []*Result `protobuf:"bytes,6,rep,name=results,proto3" json:"results,omitempty"`
@@ -2718,7 +2760,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xed\x18\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\x87\x1a\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2771,7 +2813,9 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x0fopen_generation\x18+ \x01(\v2#.streamhouse.meta.v1.OpenGenerationH\x00R\x0eopenGeneration\x12T\n" +
 	"\x11sweep_generations\x18, \x01(\v2%.streamhouse.meta.v1.SweepGenerationsH\x00R\x10sweepGenerations\x12?\n" +
 	"\n" +
-	"note_audit\x18- \x01(\v2\x1e.streamhouse.meta.v1.NoteAuditH\x00R\tnoteAuditB\t\n" +
+	"note_audit\x18- \x01(\v2\x1e.streamhouse.meta.v1.NoteAuditH\x00R\tnoteAudit\x12H\n" +
+	"\rseal_segments\x18. \x01(\v2!.streamhouse.meta.v1.SealSegmentsH\x00R\fsealSegments\x12N\n" +
+	"\x0funseal_segments\x18/ \x01(\v2#.streamhouse.meta.v1.UnsealSegmentsH\x00R\x0eunsealSegmentsB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -2900,10 +2944,11 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12(\n" +
 	"\x10log_start_offset\x18\x02 \x01(\x03R\x0elogStartOffset\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
-	"\bmirrored\x18\x04 \x01(\bR\bmirrored\"@\n" +
+	"\bmirrored\x18\x04 \x01(\bR\bmirrored\"\x8c\x01\n" +
 	"\vDropObjects\x12\x18\n" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\x12\x17\n" +
-	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\")\n" +
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12J\n" +
+	"\x0forphan_segments\x18\x03 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\x0eorphanSegments\")\n" +
 	"\rForgetObjects\x12\x18\n" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\"\r\n" +
 	"\vBeginBackup\"+\n" +
@@ -3010,10 +3055,12 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*OpenGeneration)(nil),      // 47: streamhouse.meta.v1.OpenGeneration
 	(*SweepGenerations)(nil),    // 48: streamhouse.meta.v1.SweepGenerations
 	(*NoteAudit)(nil),           // 49: streamhouse.meta.v1.NoteAudit
-	(NodeState)(0),              // 50: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 51: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 52: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 53: streamhouse.meta.v1.SegmentEntry
+	(*SealSegments)(nil),        // 50: streamhouse.meta.v1.SealSegments
+	(*UnsealSegments)(nil),      // 51: streamhouse.meta.v1.UnsealSegments
+	(NodeState)(0),              // 52: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 53: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 54: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 55: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -3058,28 +3105,31 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	47, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
 	48, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
 	49, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
-	1,  // 42: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	38, // 43: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	29, // 44: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	50, // 45: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	51, // 46: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	51, // 47: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	52, // 48: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	30, // 49: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	31, // 50: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	53, // 51: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	53, // 52: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	53, // 53: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	32, // 54: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	38, // 55: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	28, // 56: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 57: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	27, // 58: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	50, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
+	51, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
+	1,  // 44: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	38, // 45: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	29, // 46: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	52, // 47: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	53, // 48: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	53, // 49: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	54, // 50: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	30, // 51: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	31, // 52: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	55, // 53: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	55, // 54: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	55, // 55: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	55, // 56: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	32, // 57: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	38, // 58: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 59: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 60: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	27, // 61: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -3137,6 +3187,8 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_OpenGeneration)(nil),
 		(*Command_SweepGenerations)(nil),
 		(*Command_NoteAudit)(nil),
+		(*Command_SealSegments)(nil),
+		(*Command_UnsealSegments)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -175,11 +175,294 @@ func (x *NoteAudit) GetTimeMs() int64 {
 	return 0
 }
 
+// SealSegments replaces a run of a partition's segments and page references with one reference to a new page.
+type SealSegments struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the page, whose two copies are in the bucket.
+	Page        string `protobuf:"bytes,1,opt,name=page,proto3" json:"page,omitempty"`
+	PageBytes   uint64 `protobuf:"varint,2,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	PartitionId uint64 `protobuf:"varint,3,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	BaseOffset  int64  `protobuf:"varint,4,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"`
+	EndOffset   int64  `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// The hash of the page's entries. The command is rejected unless the run has the same hash.
+	Hash uint64 `protobuf:"fixed64,6,opt,name=hash,proto3" json:"hash,omitempty"`
+	// See MergeSegments.checked_index.
+	CheckedIndex  uint64 `protobuf:"varint,7,opt,name=checked_index,json=checkedIndex,proto3" json:"checked_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealSegments) Reset() {
+	*x = SealSegments{}
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealSegments) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealSegments) ProtoMessage() {}
+
+func (x *SealSegments) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealSegments.ProtoReflect.Descriptor instead.
+func (*SealSegments) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SealSegments) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
+}
+
+func (x *SealSegments) GetPageBytes() uint64 {
+	if x != nil {
+		return x.PageBytes
+	}
+	return 0
+}
+
+func (x *SealSegments) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *SealSegments) GetBaseOffset() int64 {
+	if x != nil {
+		return x.BaseOffset
+	}
+	return 0
+}
+
+func (x *SealSegments) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *SealSegments) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *SealSegments) GetCheckedIndex() uint64 {
+	if x != nil {
+		return x.CheckedIndex
+	}
+	return 0
+}
+
+// UnsealSegments moves consecutive entries from a page reference back into the metadata. Entries whose records were
+// deleted are released instead. The command is rejected unless its three parts add up to the reference.
+type UnsealSegments struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	Page        string                 `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"`
+	// The reference to the entries that precede the unsealed ones. It is absent if there are none.
+	Before  *SegmentRef  `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
+	Entries []*PageEntry `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
+	// The reference to the entries that follow the unsealed ones. It is absent if there are none.
+	After         *SegmentRef `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnsealSegments) Reset() {
+	*x = UnsealSegments{}
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnsealSegments) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnsealSegments) ProtoMessage() {}
+
+func (x *UnsealSegments) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnsealSegments.ProtoReflect.Descriptor instead.
+func (*UnsealSegments) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *UnsealSegments) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *UnsealSegments) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
+}
+
+func (x *UnsealSegments) GetBefore() *SegmentRef {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+func (x *UnsealSegments) GetEntries() []*PageEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *UnsealSegments) GetAfter() *SegmentRef {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+// PageHeader is the first message of a page. The other messages are PageEntry.
+type PageHeader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId   uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PageHeader) Reset() {
+	*x = PageHeader{}
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PageHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PageHeader) ProtoMessage() {}
+
+func (x *PageHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PageHeader.ProtoReflect.Descriptor instead.
+func (*PageHeader) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PageHeader) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+// PageEntry is a sealed segment, with the metadata's record of its object.
+type PageEntry struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Segment     *SegmentRef            `protobuf:"bytes,1,opt,name=segment,proto3" json:"segment,omitempty"`
+	ObjectBytes uint64                 `protobuf:"varint,2,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
+	// The number of the object's segments that the manifest lists, in all partitions.
+	ObjectSegments uint32 `protobuf:"varint,3,opt,name=object_segments,json=objectSegments,proto3" json:"object_segments,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PageEntry) Reset() {
+	*x = PageEntry{}
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PageEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PageEntry) ProtoMessage() {}
+
+func (x *PageEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PageEntry.ProtoReflect.Descriptor instead.
+func (*PageEntry) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PageEntry) GetSegment() *SegmentRef {
+	if x != nil {
+		return x.Segment
+	}
+	return nil
+}
+
+func (x *PageEntry) GetObjectBytes() uint64 {
+	if x != nil {
+		return x.ObjectBytes
+	}
+	return 0
+}
+
+func (x *PageEntry) GetObjectSegments() uint32 {
+	if x != nil {
+		return x.ObjectSegments
+	}
+	return 0
+}
+
 var File_streamhouse_meta_v1_history_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/history.proto\x12\x13streamhouse.meta.v1\"I\n" +
+	"!streamhouse/meta/v1/history.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/state.proto\"I\n" +
 	"\x0eOpenGeneration\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -189,7 +472,31 @@ const file_streamhouse_meta_v1_history_proto_rawDesc = "" +
 	"\x03end\x18\x01 \x01(\rR\x03end\"K\n" +
 	"\tNoteAudit\x12%\n" +
 	"\x0enext_directory\x18\x01 \x01(\rR\rnextDirectory\x12\x17\n" +
-	"\atime_ms\x18\x02 \x01(\x03R\x06timeMsBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/meta/v1;metav1b\x06proto3"
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"\xdd\x01\n" +
+	"\fSealSegments\x12\x12\n" +
+	"\x04page\x18\x01 \x01(\tR\x04page\x12\x1d\n" +
+	"\n" +
+	"page_bytes\x18\x02 \x01(\x04R\tpageBytes\x12!\n" +
+	"\fpartition_id\x18\x03 \x01(\x04R\vpartitionId\x12\x1f\n" +
+	"\vbase_offset\x18\x04 \x01(\x03R\n" +
+	"baseOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12\x12\n" +
+	"\x04hash\x18\x06 \x01(\x06R\x04hash\x12#\n" +
+	"\rchecked_index\x18\a \x01(\x04R\fcheckedIndex\"\xf1\x01\n" +
+	"\x0eUnsealSegments\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x12\n" +
+	"\x04page\x18\x02 \x01(\tR\x04page\x127\n" +
+	"\x06before\x18\x03 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\x06before\x128\n" +
+	"\aentries\x18\x04 \x03(\v2\x1e.streamhouse.meta.v1.PageEntryR\aentries\x125\n" +
+	"\x05after\x18\x05 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\x05after\"/\n" +
+	"\n" +
+	"PageHeader\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\"\x92\x01\n" +
+	"\tPageEntry\x129\n" +
+	"\asegment\x18\x01 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\asegment\x12!\n" +
+	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12'\n" +
+	"\x0fobject_segments\x18\x03 \x01(\rR\x0eobjectSegmentsBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/meta/v1;metav1b\x06proto3"
 
 var (
 	file_streamhouse_meta_v1_history_proto_rawDescOnce sync.Once
@@ -203,18 +510,27 @@ func file_streamhouse_meta_v1_history_proto_rawDescGZIP() []byte {
 	return file_streamhouse_meta_v1_history_proto_rawDescData
 }
 
-var file_streamhouse_meta_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_streamhouse_meta_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_streamhouse_meta_v1_history_proto_goTypes = []any{
 	(*OpenGeneration)(nil),   // 0: streamhouse.meta.v1.OpenGeneration
 	(*SweepGenerations)(nil), // 1: streamhouse.meta.v1.SweepGenerations
 	(*NoteAudit)(nil),        // 2: streamhouse.meta.v1.NoteAudit
+	(*SealSegments)(nil),     // 3: streamhouse.meta.v1.SealSegments
+	(*UnsealSegments)(nil),   // 4: streamhouse.meta.v1.UnsealSegments
+	(*PageHeader)(nil),       // 5: streamhouse.meta.v1.PageHeader
+	(*PageEntry)(nil),        // 6: streamhouse.meta.v1.PageEntry
+	(*SegmentRef)(nil),       // 7: streamhouse.meta.v1.SegmentRef
 }
 var file_streamhouse_meta_v1_history_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	7, // 0: streamhouse.meta.v1.UnsealSegments.before:type_name -> streamhouse.meta.v1.SegmentRef
+	6, // 1: streamhouse.meta.v1.UnsealSegments.entries:type_name -> streamhouse.meta.v1.PageEntry
+	7, // 2: streamhouse.meta.v1.UnsealSegments.after:type_name -> streamhouse.meta.v1.SegmentRef
+	7, // 3: streamhouse.meta.v1.PageEntry.segment:type_name -> streamhouse.meta.v1.SegmentRef
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_history_proto_init() }
@@ -222,13 +538,14 @@ func file_streamhouse_meta_v1_history_proto_init() {
 	if File_streamhouse_meta_v1_history_proto != nil {
 		return
 	}
+	file_streamhouse_meta_v1_state_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_history_proto_rawDesc), len(file_streamhouse_meta_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

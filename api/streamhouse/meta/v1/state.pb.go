@@ -777,6 +777,7 @@ type SnapshotItem struct {
 	//	*SnapshotItem_GroupConfig
 	//	*SnapshotItem_Mirror
 	//	*SnapshotItem_ShareGroup
+	//	*SnapshotItem_ReleasedPage
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -954,6 +955,15 @@ func (x *SnapshotItem) GetShareGroup() *ShareGroupItem {
 	return nil
 }
 
+func (x *SnapshotItem) GetReleasedPage() *ReleasedPageItem {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_ReleasedPage); ok {
+			return x.ReleasedPage
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -1019,6 +1029,10 @@ type SnapshotItem_ShareGroup struct {
 	ShareGroup *ShareGroupItem `protobuf:"bytes,17,opt,name=share_group,json=shareGroup,proto3,oneof"`
 }
 
+type SnapshotItem_ReleasedPage struct {
+	ReleasedPage *ReleasedPageItem `protobuf:"bytes,18,opt,name=released_page,json=releasedPage,proto3,oneof"`
+}
+
 func (*SnapshotItem_Node) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Shard) isSnapshotItem_Item() {}
@@ -1048,6 +1062,8 @@ func (*SnapshotItem_GroupConfig) isSnapshotItem_Item() {}
 func (*SnapshotItem_Mirror) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_ShareGroup) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_ReleasedPage) isSnapshotItem_Item() {}
 
 // NodeItem is a registered node.
 type NodeItem struct {
@@ -1401,8 +1417,10 @@ type PartitionItem struct {
 	Pinned      bool  `protobuf:"varint,15,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// The end offset at the topic's promotion, or 0. It requires feature level 14.
 	PromotedEndOffset int64 `protobuf:"varint,16,opt,name=promoted_end_offset,json=promotedEndOffset,proto3" json:"promoted_end_offset,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// When the log start offset last advanced, if it is inside a page reference. It requires feature level 19.
+	TrimmedMs     int64 `protobuf:"varint,17,opt,name=trimmed_ms,json=trimmedMs,proto3" json:"trimmed_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionItem) Reset() {
@@ -1547,11 +1565,21 @@ func (x *PartitionItem) GetPromotedEndOffset() int64 {
 	return 0
 }
 
+func (x *PartitionItem) GetTrimmedMs() int64 {
+	if x != nil {
+		return x.TrimmedMs
+	}
+	return 0
+}
+
 // SegmentRef is a SegmentEntry and the name of the object that contains it.
 type SegmentRef struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Object        string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	Entry         *SegmentEntry          `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Object string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	Entry  *SegmentEntry          `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
+	// Set if this is a page reference, which requires feature level 19. The object is then a page, and the entry summarizes
+	// some of its entries.
+	Page          *PageSummary `protobuf:"bytes,3,opt,name=page,proto3" json:"page,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1600,6 +1628,154 @@ func (x *SegmentRef) GetEntry() *SegmentEntry {
 	return nil
 }
 
+func (x *SegmentRef) GetPage() *PageSummary {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
+// PageSummary describes the entries that a page reference stands for.
+type PageSummary struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Segments int64                  `protobuf:"varint,1,opt,name=segments,proto3" json:"segments,omitempty"`
+	// The sum of the hashes of the entries.
+	Hash uint64 `protobuf:"fixed64,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	// The entries' share of the bytes and of the number of their objects. A whole object has 2^24 shares.
+	ObjectBytes  int64 `protobuf:"varint,3,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
+	ObjectShares int64 `protobuf:"varint,4,opt,name=object_shares,json=objectShares,proto3" json:"object_shares,omitempty"`
+	// The lowest and the highest generation of those objects.
+	FirstGeneration uint32 `protobuf:"varint,5,opt,name=first_generation,json=firstGeneration,proto3" json:"first_generation,omitempty"`
+	LastGeneration  uint32 `protobuf:"varint,6,opt,name=last_generation,json=lastGeneration,proto3" json:"last_generation,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *PageSummary) Reset() {
+	*x = PageSummary{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PageSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PageSummary) ProtoMessage() {}
+
+func (x *PageSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PageSummary.ProtoReflect.Descriptor instead.
+func (*PageSummary) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *PageSummary) GetSegments() int64 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *PageSummary) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *PageSummary) GetObjectBytes() int64 {
+	if x != nil {
+		return x.ObjectBytes
+	}
+	return 0
+}
+
+func (x *PageSummary) GetObjectShares() int64 {
+	if x != nil {
+		return x.ObjectShares
+	}
+	return 0
+}
+
+func (x *PageSummary) GetFirstGeneration() uint32 {
+	if x != nil {
+		return x.FirstGeneration
+	}
+	return 0
+}
+
+func (x *PageSummary) GetLastGeneration() uint32 {
+	if x != nil {
+		return x.LastGeneration
+	}
+	return 0
+}
+
+// ReleasedPageItem is a page reference whose records were deleted. It requires feature level 19.
+type ReleasedPageItem struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reference     *SegmentRef            `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	DeletedMs     int64                  `protobuf:"varint,2,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleasedPageItem) Reset() {
+	*x = ReleasedPageItem{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleasedPageItem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleasedPageItem) ProtoMessage() {}
+
+func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleasedPageItem.ProtoReflect.Descriptor instead.
+func (*ReleasedPageItem) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ReleasedPageItem) GetReference() *SegmentRef {
+	if x != nil {
+		return x.Reference
+	}
+	return nil
+}
+
+func (x *ReleasedPageItem) GetDeletedMs() int64 {
+	if x != nil {
+		return x.DeletedMs
+	}
+	return 0
+}
+
 // DeletedTopicItem is a deleted topic that has not been purged from all shards yet.
 type DeletedTopicItem struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -1615,7 +1791,7 @@ type DeletedTopicItem struct {
 
 func (x *DeletedTopicItem) Reset() {
 	*x = DeletedTopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1803,7 @@ func (x *DeletedTopicItem) String() string {
 func (*DeletedTopicItem) ProtoMessage() {}
 
 func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1816,7 @@ func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicItem.ProtoReflect.Descriptor instead.
 func (*DeletedTopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeletedTopicItem) GetUuid() []byte {
@@ -1689,7 +1865,7 @@ type GroupConfigItem struct {
 
 func (x *GroupConfigItem) Reset() {
 	*x = GroupConfigItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1877,7 @@ func (x *GroupConfigItem) String() string {
 func (*GroupConfigItem) ProtoMessage() {}
 
 func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1890,7 @@ func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConfigItem.ProtoReflect.Descriptor instead.
 func (*GroupConfigItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupConfigItem) GetGroup() string {
@@ -1750,7 +1926,7 @@ type PlacementItem struct {
 
 func (x *PlacementItem) Reset() {
 	*x = PlacementItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1938,7 @@ func (x *PlacementItem) String() string {
 func (*PlacementItem) ProtoMessage() {}
 
 func (x *PlacementItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1951,7 @@ func (x *PlacementItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementItem.ProtoReflect.Descriptor instead.
 func (*PlacementItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PlacementItem) GetTopic() string {
@@ -1827,7 +2003,7 @@ type DroppedObjectItem struct {
 
 func (x *DroppedObjectItem) Reset() {
 	*x = DroppedObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +2015,7 @@ func (x *DroppedObjectItem) String() string {
 func (*DroppedObjectItem) ProtoMessage() {}
 
 func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +2028,7 @@ func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedObjectItem.ProtoReflect.Descriptor instead.
 func (*DroppedObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DroppedObjectItem) GetObject() string {
@@ -1888,14 +2064,18 @@ type ObjectItem struct {
 	DeadSinceMs int64 `protobuf:"varint,4,opt,name=dead_since_ms,json=deadSinceMs,proto3" json:"dead_since_ms,omitempty"`
 	// True if the object also holds a segment that a recovery could neither use nor prove to be unneeded. Such an object
 	// is never marked for deletion. It is set only at feature level 9 or above.
-	InDoubt       bool `protobuf:"varint,5,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
+	InDoubt bool `protobuf:"varint,5,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
+	// The number of the object's segments in pages. This field and the next require feature level 19.
+	SealedSegments uint32 `protobuf:"varint,6,opt,name=sealed_segments,json=sealedSegments,proto3" json:"sealed_segments,omitempty"`
+	// When the object last lost a segment while it had sealed ones, or 0.
+	ReleasedMs    int64 `protobuf:"varint,7,opt,name=released_ms,json=releasedMs,proto3" json:"released_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ObjectItem) Reset() {
 	*x = ObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2087,7 @@ func (x *ObjectItem) String() string {
 func (*ObjectItem) ProtoMessage() {}
 
 func (x *ObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2100,7 @@ func (x *ObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectItem.ProtoReflect.Descriptor instead.
 func (*ObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ObjectItem) GetObject() string {
@@ -1958,6 +2138,20 @@ func (x *ObjectItem) GetInDoubt() bool {
 	return false
 }
 
+func (x *ObjectItem) GetSealedSegments() uint32 {
+	if x != nil {
+		return x.SealedSegments
+	}
+	return 0
+}
+
+func (x *ObjectItem) GetReleasedMs() int64 {
+	if x != nil {
+		return x.ReleasedMs
+	}
+	return 0
+}
+
 // ObjectFooter describes the contents of an object, so that the object can be read without the metadata.
 type ObjectFooter struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1976,7 +2170,7 @@ type ObjectFooter struct {
 
 func (x *ObjectFooter) Reset() {
 	*x = ObjectFooter{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2182,7 @@ func (x *ObjectFooter) String() string {
 func (*ObjectFooter) ProtoMessage() {}
 
 func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2195,7 @@ func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFooter.ProtoReflect.Descriptor instead.
 func (*ObjectFooter) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ObjectFooter) GetVersion() uint32 {
@@ -2077,7 +2271,7 @@ type FooterSegment struct {
 
 func (x *FooterSegment) Reset() {
 	*x = FooterSegment{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2283,7 @@ func (x *FooterSegment) String() string {
 func (*FooterSegment) ProtoMessage() {}
 
 func (x *FooterSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2296,7 @@ func (x *FooterSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FooterSegment.ProtoReflect.Descriptor instead.
 func (*FooterSegment) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FooterSegment) GetEntry() *SegmentEntry {
@@ -2242,7 +2436,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"audit_next\x18\x04 \x01(\rR\tauditNext\x12\x1d\n" +
 	"\n" +
-	"audited_ms\x18\x05 \x01(\x03R\tauditedMs\"\xd3\a\n" +
+	"audited_ms\x18\x05 \x01(\x03R\tauditedMs\"\xa1\b\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -2260,7 +2454,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\fgroup_config\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConfigItemH\x00R\vgroupConfig\x129\n" +
 	"\x06mirror\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.MirrorItemH\x00R\x06mirror\x12F\n" +
 	"\vshare_group\x18\x11 \x01(\v2#.streamhouse.meta.v1.ShareGroupItemH\x00R\n" +
-	"shareGroupB\x06\n" +
+	"shareGroup\x12L\n" +
+	"\rreleased_page\x18\x12 \x01(\v2%.streamhouse.meta.v1.ReleasedPageItemH\x00R\freleasedPageB\x06\n" +
 	"\x04item\"\xbf\x04\n" +
 	"\bNodeItem\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -2299,7 +2494,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06mirror\x18\b \x01(\v2 .streamhouse.meta.v1.TopicMirrorR\x06mirror\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa3\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -2318,11 +2513,25 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\fepoch_offset\x18\r \x01(\x11R\vepochOffset\x12\x19\n" +
 	"\bmoved_ms\x18\x0e \x01(\x03R\amovedMs\x12\x16\n" +
 	"\x06pinned\x18\x0f \x01(\bR\x06pinned\x12.\n" +
-	"\x13promoted_end_offset\x18\x10 \x01(\x03R\x11promotedEndOffset\"]\n" +
+	"\x13promoted_end_offset\x18\x10 \x01(\x03R\x11promotedEndOffset\x12\x1d\n" +
+	"\n" +
+	"trimmed_ms\x18\x11 \x01(\x03R\ttrimmedMs\"\x93\x01\n" +
 	"\n" +
 	"SegmentRef\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x127\n" +
-	"\x05entry\x18\x02 \x01(\v2!.streamhouse.meta.v1.SegmentEntryR\x05entry\"\xa5\x01\n" +
+	"\x05entry\x18\x02 \x01(\v2!.streamhouse.meta.v1.SegmentEntryR\x05entry\x124\n" +
+	"\x04page\x18\x03 \x01(\v2 .streamhouse.meta.v1.PageSummaryR\x04page\"\xd9\x01\n" +
+	"\vPageSummary\x12\x1a\n" +
+	"\bsegments\x18\x01 \x01(\x03R\bsegments\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\x06R\x04hash\x12!\n" +
+	"\fobject_bytes\x18\x03 \x01(\x03R\vobjectBytes\x12#\n" +
+	"\robject_shares\x18\x04 \x01(\x03R\fobjectShares\x12)\n" +
+	"\x10first_generation\x18\x05 \x01(\rR\x0ffirstGeneration\x12'\n" +
+	"\x0flast_generation\x18\x06 \x01(\rR\x0elastGeneration\"p\n" +
+	"\x10ReleasedPageItem\x12=\n" +
+	"\treference\x18\x01 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\treference\x12\x1d\n" +
+	"\n" +
+	"deleted_ms\x18\x02 \x01(\x03R\tdeletedMs\"\xa5\x01\n" +
 	"\x10DeletedTopicItem\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
@@ -2347,14 +2556,17 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12\x1d\n" +
 	"\n" +
 	"dropped_ms\x18\x02 \x01(\x03R\tdroppedMs\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xab\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xf5\x01\n" +
 	"\n" +
 	"ObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
 	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12#\n" +
 	"\rlive_segments\x18\x03 \x01(\rR\fliveSegments\x12\"\n" +
 	"\rdead_since_ms\x18\x04 \x01(\x03R\vdeadSinceMs\x12\x19\n" +
-	"\bin_doubt\x18\x05 \x01(\bR\ainDoubt\"\x8b\x02\n" +
+	"\bin_doubt\x18\x05 \x01(\bR\ainDoubt\x12'\n" +
+	"\x0fsealed_segments\x18\x06 \x01(\rR\x0esealedSegments\x12\x1f\n" +
+	"\vreleased_ms\x18\a \x01(\x03R\n" +
+	"releasedMs\"\x8b\x02\n" +
 	"\fObjectFooter\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2402,7 +2614,7 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
 	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
@@ -2417,60 +2629,65 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*TopicItem)(nil),           // 10: streamhouse.meta.v1.TopicItem
 	(*PartitionItem)(nil),       // 11: streamhouse.meta.v1.PartitionItem
 	(*SegmentRef)(nil),          // 12: streamhouse.meta.v1.SegmentRef
-	(*DeletedTopicItem)(nil),    // 13: streamhouse.meta.v1.DeletedTopicItem
-	(*GroupConfigItem)(nil),     // 14: streamhouse.meta.v1.GroupConfigItem
-	(*PlacementItem)(nil),       // 15: streamhouse.meta.v1.PlacementItem
-	(*DroppedObjectItem)(nil),   // 16: streamhouse.meta.v1.DroppedObjectItem
-	(*ObjectItem)(nil),          // 17: streamhouse.meta.v1.ObjectItem
-	(*ObjectFooter)(nil),        // 18: streamhouse.meta.v1.ObjectFooter
-	(*FooterSegment)(nil),       // 19: streamhouse.meta.v1.FooterSegment
-	nil,                         // 20: streamhouse.meta.v1.NodeItem.ListenersEntry
-	nil,                         // 21: streamhouse.meta.v1.TopicItem.ConfigEntry
-	nil,                         // 22: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*SetScaling)(nil),          // 23: streamhouse.meta.v1.SetScaling
-	(*ChangeAccess)(nil),        // 24: streamhouse.meta.v1.ChangeAccess
-	(*SchemaItem)(nil),          // 25: streamhouse.meta.v1.SchemaItem
-	(*LayoutItem)(nil),          // 26: streamhouse.meta.v1.LayoutItem
-	(*MoveItem)(nil),            // 27: streamhouse.meta.v1.MoveItem
-	(*MirrorItem)(nil),          // 28: streamhouse.meta.v1.MirrorItem
-	(*ShareGroupItem)(nil),      // 29: streamhouse.meta.v1.ShareGroupItem
-	(*TopicMirror)(nil),         // 30: streamhouse.meta.v1.TopicMirror
+	(*PageSummary)(nil),         // 13: streamhouse.meta.v1.PageSummary
+	(*ReleasedPageItem)(nil),    // 14: streamhouse.meta.v1.ReleasedPageItem
+	(*DeletedTopicItem)(nil),    // 15: streamhouse.meta.v1.DeletedTopicItem
+	(*GroupConfigItem)(nil),     // 16: streamhouse.meta.v1.GroupConfigItem
+	(*PlacementItem)(nil),       // 17: streamhouse.meta.v1.PlacementItem
+	(*DroppedObjectItem)(nil),   // 18: streamhouse.meta.v1.DroppedObjectItem
+	(*ObjectItem)(nil),          // 19: streamhouse.meta.v1.ObjectItem
+	(*ObjectFooter)(nil),        // 20: streamhouse.meta.v1.ObjectFooter
+	(*FooterSegment)(nil),       // 21: streamhouse.meta.v1.FooterSegment
+	nil,                         // 22: streamhouse.meta.v1.NodeItem.ListenersEntry
+	nil,                         // 23: streamhouse.meta.v1.TopicItem.ConfigEntry
+	nil,                         // 24: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*SetScaling)(nil),          // 25: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 26: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 27: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 28: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 29: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 30: streamhouse.meta.v1.MirrorItem
+	(*ShareGroupItem)(nil),      // 31: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 32: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	23, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	25, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
 	6,  // 3: streamhouse.meta.v1.SnapshotHeader.generations:type_name -> streamhouse.meta.v1.Generations
 	8,  // 4: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
 	9,  // 5: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
 	10, // 6: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
 	11, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	13, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	16, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	17, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	24, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	15, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	25, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
-	26, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
-	27, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
-	14, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	28, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	29, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
-	0,  // 19: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	20, // 20: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
-	2,  // 21: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	21, // 22: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	30, // 23: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
-	12, // 24: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 25: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	22, // 26: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	19, // 27: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 28: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	15, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	18, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	19, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	26, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	17, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	27, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	28, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	29, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	16, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	30, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	31, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	14, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
+	0,  // 20: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
+	22, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	2,  // 22: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
+	23, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	32, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	12, // 25: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 26: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	13, // 27: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
+	12, // 28: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
+	24, // 29: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	21, // 30: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 31: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -2500,15 +2717,16 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_GroupConfig)(nil),
 		(*SnapshotItem_Mirror)(nil),
 		(*SnapshotItem_ShareGroup)(nil),
+		(*SnapshotItem_ReleasedPage)(nil),
 	}
-	file_streamhouse_meta_v1_state_proto_msgTypes[16].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
