@@ -46,6 +46,7 @@ import (
 	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -94,6 +95,7 @@ type Node struct {
 	metadata       lazyMetadata
 	conns          prometheus.Gauge
 	blockCache     *cache.Cache
+	pages          *page.Cache
 	identity       *bootstrap.IdentityFile
 	filesSetAside  bool
 	bucket         object.Bucket

@@ -56,6 +56,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.newGuard,
 		n.startEvents,
 		n.startSchemaBackups,
+		n.startPages,
 		n.newMirrorSources,
 		n.startShards,
 		n.startVitals,

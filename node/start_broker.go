@@ -267,7 +267,7 @@ func (n *Node) startController(ctx context.Context, st *stack) error {
 	c := controller.New(controller.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Gossip: stayingNodes{n.gossip}, Peers: n.peers, Bucket: n.bucket,
 		LastBackup: n.checkpointer.LastBackup, CheckCurrent: n.guard.Check, DeleteConnections: n.store.DeleteConnections,
-		GenerationInterval: n.cfg.GenerationInterval,
+		GenerationInterval: n.cfg.GenerationInterval, History: n.newKeeper(), Pages: n.pages, OnMissing: n.reportMissing,
 		UpgradeHeld: func(ctx context.Context) (bool, error) {
 			return recovery.UpgradeHeld(ctx, n.bucket, n.group.View().ClusterID())
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 // MetadataGroup is the part of *metadata.Group that the controller needs. It must be safe for concurrent use.
@@ -59,6 +60,15 @@ type Bucket interface {
 	Delete(ctx context.Context, name string) error
 }
 
+// History moves entries of the manifest between memory and pages. *history.Keeper implements it. The janitor calls it, so
+// that no entry is sealed again before the janitor has used it.
+type History interface {
+	// Round seals and unseals what is due. It returns the number of objects that it has marked, even after an error.
+	Round(ctx context.Context) (markedObjects int, err error)
+	// Unseal moves the entries that overlap the offsets in [from, to) of a partition into memory.
+	Unseal(ctx context.Context, partitionID uint64, from, to int64) error
+}
+
 // Config configures a Controller. NodeID, Metadata, Gossip, Peers, Bucket and LastBackup must be set.
 type Config struct {
 	// NodeID is the id of this node.
@@ -67,6 +77,12 @@ type Config struct {
 	Gossip   Gossip
 	Peers    Peers
 	Bucket   Bucket
+	// History and Pages may be nil if nothing is ever sealed.
+	History History
+	Pages   *page.Cache
+	// OnMissing is called with an object or a page that the audit has found missing or incomplete. For a sealed segment, it
+	// also gets the segment's partition id and base offset, which are 0 otherwise. It must not block, and may be nil.
+	OnMissing func(name string, partitionID uint64, offset int64)
 	// DeleteConnections returns how many deletions may be in flight, which is at least 1. May be nil.
 	DeleteConnections func() int
 	// LastBackup returns the metadata in a backup that is known to be in the bucket, or nil if there is none. It must

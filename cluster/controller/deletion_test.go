@@ -129,6 +129,6 @@ func TestRetentionOfLostAndMergedSegments(t *testing.T) {
 		{Object: name(900), BaseOffset: 20, EndOffset: 30, FirstUploadMs: 200, LastUploadMs: 300},
 	}}
 	config := (&fsm.Topic{Config: map[string]string{fsm.ConfigRetentionMs: "1000"}}).EffectiveConfig()
-	require.EqualValues(t, 10, firstRetainedOffset(p, config, new(partitionTimes), 1300), "the newest record of the merged segment has not expired")
-	require.EqualValues(t, 30, firstRetainedOffset(p, config, new(partitionTimes), 1301), "the age of the merged object does not count")
+	require.EqualValues(t, 10, firstRetainedOffset(p, config, new(partitionTimes), nil, 1300), "the newest record of the merged segment has not expired")
+	require.EqualValues(t, 30, firstRetainedOffset(p, config, new(partitionTimes), nil, 1301), "the age of the merged object does not count")
 }

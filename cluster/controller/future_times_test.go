@@ -74,7 +74,7 @@ func TestNewLeaderDeletesUploadFromTheFutureWithALaterOne(t *testing.T) {
 	}}
 	for retention, want := range map[time.Duration]int64{hour: 20, 3 * hour: 0} {
 		config := (&fsm.Topic{Config: map[string]string{fsm.ConfigRetentionMs: fmt.Sprint(retention.Milliseconds())}}).EffectiveConfig()
-		require.Equal(t, want, firstRetainedOffset(p, config, new(partitionTimes), now.UnixMilli()))
+		require.Equal(t, want, firstRetainedOffset(p, config, new(partitionTimes), nil, now.UnixMilli()))
 	}
 }
 

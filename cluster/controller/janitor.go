@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 const (
@@ -90,6 +91,7 @@ func (j *janitor) round(ctx context.Context) {
 		{"mark unused objects", j.dropUnused},
 		{"open a generation", j.openGeneration},
 		{"scan for orphaned objects", j.scanRecent},
+		{"seal and unseal entries", j.keepHistory},
 		{"delete marked objects", j.deleteDropped},
 		{"forget deleted objects", j.forget},
 		{"audit swept generations", j.audit},
@@ -107,14 +109,34 @@ func (j *janitor) round(ctx context.Context) {
 
 func (j *janitor) drop(ctx context.Context, names []string) error {
 	for chunk := range slices.Chunk(names, namesPerCommand) {
-		res, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.DropObjects{Objects: chunk, TimeMs: time.Now().UnixMilli()}))
-		if err != nil {
+		if err := j.mark(ctx, &metav1.DropObjects{Objects: chunk}); err != nil {
 			return err
 		}
-		j.metrics.objectsMarked.Add(float64(len(res.GetDropped())))
-		j.cfg.Logger.Info("marked unreferenced objects for deletion", "objects", len(res.GetDropped()))
 	}
 	return nil
+}
+
+func (j *janitor) mark(ctx context.Context, c *metav1.DropObjects) error {
+	c.TimeMs = time.Now().UnixMilli()
+	res, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(c))
+	j.countMarked(len(res.GetDropped()))
+	return err
+}
+
+func (j *janitor) countMarked(objects int) {
+	if objects > 0 {
+		j.metrics.objectsMarked.Add(float64(objects))
+		j.cfg.Logger.Info("marked unreferenced objects for deletion", "objects", objects)
+	}
+}
+
+func (j *janitor) keepHistory(ctx context.Context) error {
+	if j.cfg.History == nil {
+		return nil
+	}
+	marked, err := j.cfg.History.Round(ctx)
+	j.countMarked(marked)
+	return err
 }
 
 // dropUnused marks for deletion the objects left behind by retention, topic deletion and lost upload races.
@@ -156,7 +178,7 @@ func (j *janitor) deleteDropped(ctx context.Context) error {
 	for i, d := range due {
 		names[i] = d.Name
 	}
-	deleted, err := j.deletes.run(ctx, names, j.cfg.Bucket.Delete)
+	deleted, err := j.deletes.run(ctx, names, j.deleteObject)
 	for _, name := range deleted {
 		j.deleted[name] = true
 	}
@@ -164,14 +186,32 @@ func (j *janitor) deleteDropped(ctx context.Context) error {
 	return err
 }
 
-// noteOverdue records the oldest object that was due at the start of a round and is still not deleted.
+// deleteObject deletes an object, or both copies of a page.
+func (j *janitor) deleteObject(ctx context.Context, name string) error {
+	if !fsm.IsPage(name) {
+		return j.cfg.Bucket.Delete(ctx, name)
+	}
+	copies := page.Copies(name)
+	return cmp.Or(j.cfg.Bucket.Delete(ctx, copies[0]), j.cfg.Bucket.Delete(ctx, copies[1]))
+}
+
+// noteOverdue records the oldest object that was due at the start of a round and is still not deleted. That includes
+// the objects that wait in a release queue.
 func (j *janitor) noteOverdue(roundStart time.Time) {
 	var oldestMs int64
-	for d := range j.marked(j.cfg.Metadata.View()) {
-		dueMs := d.DroppedMs + j.cfg.ObjectGrace.Milliseconds()
-		if !j.deleted[d.Name] && dueMs <= roundStart.UnixMilli() && (oldestMs == 0 || dueMs < oldestMs) {
-			oldestMs = dueMs
+	note := func(sinceMs int64) {
+		if dueMs := sinceMs + j.cfg.ObjectGrace.Milliseconds(); dueMs <= roundStart.UnixMilli() {
+			oldestMs = min(cmp.Or(oldestMs, dueMs), dueMs)
 		}
+	}
+	view := j.cfg.Metadata.View()
+	for d := range j.marked(view) {
+		if !j.deleted[d.Name] {
+			note(d.DroppedMs)
+		}
+	}
+	for queue := range view.ReleaseQueues() {
+		note(queue[0].DeletedMs)
 	}
 	j.oldestDueMs.Store(oldestMs)
 }

@@ -405,7 +405,7 @@ func TestPlanRetentionIsBounded(t *testing.T) {
 	}
 	week := int64(7 * 24 * hour / time.Millisecond)
 	ids := func(nowMs int64, after uint64, limit int) (ids []uint64) {
-		for _, trim := range planRetention(s.view(), new(partitionTimes), nowMs, after, limit) {
+		for _, trim := range planRetention(s.view(), new(partitionTimes), nil, nowMs, after, limit) {
 			ids = append(ids, trim.GetPartitionId())
 		}
 		return ids
@@ -422,7 +422,7 @@ func TestZeroRetention(t *testing.T) {
 	const uploadedMs = 5000
 	p := &fsm.Partition{Segments: []fsm.Segment{{Object: segment.Name("C", 0, 0, ulid.MustNew(uploadedMs, nil)), EndOffset: 10}}}
 	kept := func(key, value string) int64 {
-		return firstRetainedOffset(p, (&fsm.Topic{Config: map[string]string{key: value}}).EffectiveConfig(), new(partitionTimes), uploadedMs+1)
+		return firstRetainedOffset(p, (&fsm.Topic{Config: map[string]string{key: value}}).EffectiveConfig(), new(partitionTimes), nil, uploadedMs+1)
 	}
 	require.EqualValues(t, 10, kept(fsm.ConfigRetentionMs, "0"))
 	require.EqualValues(t, 10, kept(fsm.ConfigRetentionBytes, "0"))

@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"errors"
-	"sort"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -30,10 +29,15 @@ func (j *janitor) isCopy(
 		if !ok || e.GetEndOffset() <= p.LogStart {
 			continue
 		}
-		i := sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > e.GetBaseOffset() })
-		for ; i < len(p.Segments) && p.Segments[i].BaseOffset < e.GetEndOffset(); i++ {
-			if stored, err := j.stored(ctx, p.Segments[i].Object, listing); !stored {
+		for listed, err := range j.cfg.Pages.Scan(ctx, p, e.GetBaseOffset(), nil) {
+			if err != nil || listed.Object == name {
 				return false, err
+			}
+			if stored, err := j.stored(ctx, listed.Object, listing); !stored {
+				return false, err
+			}
+			if listed.EndOffset >= e.GetEndOffset() {
+				break
 			}
 		}
 		if compared++; compared > maxComparedSegments {
@@ -62,9 +66,9 @@ func (j *janitor) stored(ctx context.Context, name string, listing *inventory.Li
 // have diverged differ from some offset on, so the last one is the most telling.
 func (j *janitor) lastRecordDiffers(ctx context.Context, p *fsm.Partition, unlisted *metav1.SegmentRef) (bool, error) {
 	offset := unlisted.GetEntry().GetEndOffset() - 1
-	listed, ok := p.FindSegment(offset)
-	if !ok {
-		return false, nil
+	listed, err := j.cfg.Pages.Find(ctx, p, offset)
+	if listed == nil {
+		return false, err
 	}
 	ours, found, err := j.recordAt(ctx, listed.Ref(p.ID), offset)
 	if !found {

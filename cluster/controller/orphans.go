@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -13,8 +14,12 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
+
+// maxKept limits the kept orphans that the janitor remembers and counts.
+const maxKept = 100_000
 
 // findings describes a scan.
 type findings struct {
@@ -49,10 +54,15 @@ func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inve
 		return nil, err
 	}
 	view := j.cfg.Metadata.View()
+	sealed, err := listing.Compare(ctx, j.cfg.Bucket, view)
+	if j.charge(sealed.Requests); err != nil {
+		return nil, err
+	}
+	j.reportMissing(before, view, listing, sealed)
 	found, orphans := &findings{listing: listing, firstUnfinished: math.MaxUint32}, make(map[string]object.Attributes)
-	for name, a := range listing.Objects {
+	for name, a := range listing.All() {
 		switch {
-		case view.ObjectKnown(name):
+		case view.ObjectKnown(name) || sealed.MayHave(name):
 		case start.Sub(time.UnixMilli(j.writeTimes.Correct(name, a.ModTime.UnixMilli()))) > j.cfg.ObjectGrace:
 			orphans[name] = a
 		default:
@@ -62,13 +72,38 @@ func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inve
 	var unneeded, kept []string
 	unneeded, kept, found.readErr = j.classifyOrphans(ctx, view, orphans, listing)
 	j.noteKept(listing, kept)
-	return found, j.drop(ctx, unneeded)
+	found.readErr = cmp.Or(found.readErr, j.dropUnderPages(ctx, view, orphans, unneeded))
+	return found, j.drop(ctx, slices.DeleteFunc(unneeded, view.MayBeSealed))
+}
+
+// dropUnderPages marks the unneeded orphans that the metadata cannot tell from sealed objects. It unseals the entries for
+// their offsets, and passes their footers along, so that the state machine can see for itself that they are not listed.
+func (j *janitor) dropUnderPages(ctx context.Context, view *fsm.View, orphans map[string]object.Attributes, unneeded []string) error {
+	for _, name := range unneeded {
+		if !view.MayBeSealed(name) {
+			continue
+		}
+		footer, err := j.footerOf(ctx, orphans[name])
+		if err != nil {
+			return err
+		}
+		entries := fsm.FooterEntries(footer)
+		for _, e := range entries {
+			if err := j.cfg.History.Unseal(ctx, e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset()); err != nil {
+				return err
+			}
+		}
+		if err := j.mark(ctx, &metav1.DropObjects{Objects: []string{name}, OrphanSegments: entries}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // noteKept replaces the kept orphans in the directories of a listing.
 func (j *janitor) noteKept(listing *inventory.Listing, kept []string) {
 	maps.DeleteFunc(j.kept, func(name string, _ bool) bool { return listing.Covers(name) })
-	for _, name := range kept {
+	for _, name := range kept[:min(len(kept), max(maxKept-len(j.kept), 0))] {
 		j.kept[name] = true
 	}
 	j.footers.retainOnly(slices.Collect(maps.Keys(j.kept)))
@@ -104,6 +139,9 @@ func (j *janitor) classifyOrphans(
 }
 
 func (j *janitor) provenSuperfluous(ctx context.Context, view *fsm.View, o object.Attributes, listing *inventory.Listing) (bool, error) {
+	if _, ok := page.Of(o.Name); ok {
+		return true, nil // A page has no records, and no backup that the metadata includes refers to an unknown one.
+	}
 	footer, err := j.footerOf(ctx, o)
 	if err != nil || footer == nil {
 		return false, err

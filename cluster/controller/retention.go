@@ -25,7 +25,7 @@ func retentionInterval(objectGrace time.Duration) time.Duration {
 // planRetention returns up to limit trims that enforce retention.ms and retention.bytes. It trims only whole segments.
 // It starts with the first partition id above lastID and wraps around, so that no partition starves when more trims are
 // due than fit in one round.
-func planRetention(view *fsm.View, uploads *partitionTimes, nowMs int64, lastID uint64, limit int) []*metav1.TrimPartition {
+func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs int64, lastID uint64, limit int) []*metav1.TrimPartition {
 	var trims []*metav1.TrimPartition
 	waiting := firstWaitingOffsets(view)
 	for t := range view.Topics() {
@@ -38,11 +38,11 @@ func planRetention(view *fsm.View, uploads *partitionTimes, nowMs int64, lastID 
 			if !ok {
 				continue
 			}
-			start := firstRetainedOffset(p, c, uploads, nowMs)
+			start := firstRetainedOffset(p, c, uploads, sealed, nowMs)
 			if first, ok := waiting[id]; ok && first < start {
 				longer := c
 				longer.RetentionMs = c.WaitingRetentionMs()
-				start = max(segmentStart(p, first), firstRetainedOffset(p, longer, uploads, nowMs))
+				start = max(segmentStart(p, first, sealed), firstRetainedOffset(p, longer, uploads, sealed, nowMs))
 			}
 			if start > p.LogStart {
 				trims = append(trims, &metav1.TrimPartition{PartitionId: id, LogStartOffset: start, TimeMs: nowMs})
@@ -80,15 +80,20 @@ func firstWaitingOffsets(view *fsm.View) map[uint64]int64 {
 }
 
 // segmentStart returns the first offset of the segment that has an offset, because retention trims only whole segments.
-func segmentStart(p *fsm.Partition, offset int64) int64 {
-	if s, ok := p.FindSegment(offset); ok {
-		return min(s.BaseOffset, offset)
+func segmentStart(p *fsm.Partition, offset int64, sealed cuts) int64 {
+	s, ok := p.FindSegment(offset)
+	switch {
+	case !ok:
+		return offset
+	case s.Sealed() && s.BaseOffset < offset:
+		return sealed.offset(cut{partitionID: p.ID, baseOffset: s.BaseOffset, uploadedBeforeMs: math.MinInt64, spareBytes: -1, endOffset: offset})
+	default:
+		return s.BaseOffset
 	}
-	return offset
 }
 
 // firstRetainedOffset returns the first offset of a partition that retention keeps.
-func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *partitionTimes, nowMs int64) int64 {
+func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *partitionTimes, sealed cuts, nowMs int64) int64 {
 	cutoffMs := int64(math.MinInt64)
 	if c.RetentionMs != fsm.Unlimited && nowMs > math.MinInt64+c.RetentionMs {
 		cutoffMs = nowMs - c.RetentionMs
@@ -105,11 +110,19 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *parti
 			uploadedMs = uploads.Correct(p.ID, storedMs)
 		}
 		tooOld := uploadedMs < cutoffMs
-		overSizeLimit := c.RetentionBytes != fsm.Unlimited && bytes-int64(s.SizeBytes) >= c.RetentionBytes
+		spareBytes := int64(-1)
+		if c.RetentionBytes != fsm.Unlimited {
+			spareBytes = bytes - c.RetentionBytes
+		}
 		bytes -= int64(s.SizeBytes)
 		switch {
-		case tooOld || overSizeLimit:
+		case tooOld || int64(s.SizeBytes) <= spareBytes:
 			start = s.EndOffset
+		case s.Sealed() && (s.FirstUploadMs < cutoffMs || spareBytes >= 0):
+			if offset := sealed.offset(cut{p.ID, s.BaseOffset, cutoffMs, spareBytes, 0}); offset > s.BaseOffset {
+				start = max(start, offset)
+			}
+			return start
 		case storedMs-uploadedMs > maxClockDrift.Milliseconds():
 			// The uploader's clock was ahead. Every new leader starts the segment's age at 0 again, so the segment is also
 			// deleted together with a later one that is too old.
@@ -130,7 +143,7 @@ func (c *Controller) applyRetention(ctx context.Context) {
 	view := c.cfg.Metadata.View()
 	c.uploadTimes.Sweep()
 	c.tombstoneTimes.Sweep()
-	trims := planRetention(view, &c.uploadTimes, now.UnixMilli(), c.lastTrimmedID, trimsPerRound)
+	trims := c.planTrims(ctx, view, now.UnixMilli())
 	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), &c.tombstoneTimes, now.UnixMilli(), c.cfg.ObjectGrace)
 	if len(trims)+len(expiries) > 0 && c.clockDiffersFromMajority(ctx) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock differs from the clocks of most other nodes", "time", now.String())
@@ -138,6 +151,22 @@ func (c *Controller) applyRetention(ctx context.Context) {
 	}
 	c.trim(ctx, view, trims)
 	c.expireTombstones(ctx, view.FeatureLevel(), expiries)
+}
+
+// planTrims plans retention, and reads the pages that it needs for that.
+func (c *Controller) planTrims(ctx context.Context, view *fsm.View, nowMs int64) []*metav1.TrimPartition {
+	pagesCtx, cancel := context.WithTimeout(ctx, cutTimeout)
+	defer cancel()
+	for sealed := make(cuts); ; {
+		trims := planRetention(view, &c.uploadTimes, sealed, nowMs, c.lastTrimmedID, trimsPerRound)
+		answered, err := sealed.answer(pagesCtx, c.cfg.Pages, view)
+		if err != nil && ctx.Err() == nil {
+			c.cfg.Logger.Warn("failed to read a page for retention; retrying in the next round", "error", err)
+		}
+		if !answered {
+			return trims
+		}
+	}
 }
 
 // revived reports whether a queue has come to need records of a trim since that was planned, as after a redrive.

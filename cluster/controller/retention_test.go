@@ -26,9 +26,9 @@ func TestRetentionSkipsTopicsThatFollowTheirSource(t *testing.T) {
 			p, _ := state.View().Partition(1)
 			apply(mirrortest.Commit(object, p, p.NextBase()+10, p.NextBase()+10))
 		}
-		require.Len(t, planRetention(state.View(), new(partitionTimes), 5000, 0, 10), trims)
+		require.Len(t, planRetention(state.View(), new(partitionTimes), nil, 5000, 0, 10), trims)
 		apply(mirrortest.Promote("t"))
-		require.Len(t, planRetention(state.View(), new(partitionTimes), 5000, 0, 10), 1)
+		require.Len(t, planRetention(state.View(), new(partitionTimes), nil, 5000, 0, 10), 1)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestRetentionKeepsRecordsThatWaitInAQueue(t *testing.T) {
 			var got int64
 			planned := state.View()
 			apply(fsm.NewCommand(&metav1.SaveShareOffsets{Group: "q", Offsets: []*metav1.ShareOffset{{PartitionId: 1, Generation: 1, RetainFrom: new(int64(0))}}}))
-			for _, trim := range planRetention(planned, new(partitionTimes), c.nowMs, 0, 10) {
+			for _, trim := range planRetention(planned, new(partitionTimes), nil, c.nowMs, 0, 10) {
 				got = trim.GetLogStartOffset()
 				require.False(t, revived(planned, planned, trim))
 				require.True(t, revived(planned, state.View(), trim), "a redrive has overtaken the trim")

@@ -1,12 +1,14 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/inventory"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 // The janitor compares the bucket with the metadata in two ways. Once per grace period, it lists the generations that are
@@ -92,4 +94,34 @@ func (j *janitor) charge(requests int) {
 		j.auditNotBefore = now
 	}
 	j.auditNotBefore = j.auditNotBefore.Add(min(j.cfg.GenerationInterval, j.cfg.ObjectGrace) / scanRequests * time.Duration(requests))
+}
+
+// reportMissing reports the objects and pages of swept generations that a listing should have found. The scrubber would
+// find them too, but takes years to read a long history. before and after are the metadata around the listing.
+func (j *janitor) reportMissing(before, after *fsm.View, listing *inventory.Listing, sealed *inventory.Sealed) {
+	missing, first := sealed.NumMissing, ""
+	report := func(name string, partitionID uint64, offset int64) {
+		if first = cmp.Or(first, name); j.cfg.OnMissing != nil {
+			j.cfg.OnMissing(name, partitionID, offset)
+		}
+	}
+	for i := range sealed.Lost {
+		missing++
+		report(sealed.Lost[i].Object, 0, 0)
+	}
+	for name := range before.ListedObjects() {
+		if !before.Generations().Swept(name) || !listing.Covers(name) || !after.ObjectListed(name) {
+			continue
+		}
+		if !listing.Has(name) || fsm.IsPage(name) && listing.Pages[name].Copies < len(page.Copies(name)) {
+			missing++
+			report(name, 0, 0)
+		}
+	}
+	for i := range sealed.Missing {
+		report(sealed.Missing[i].Object, sealed.Missing[i].PartitionID, sealed.Missing[i].BaseOffset)
+	}
+	if missing > 0 {
+		j.cfg.Logger.Error("the audit has found objects or pages that are missing or corrupt", "objects", missing, "first", first)
+	}
 }

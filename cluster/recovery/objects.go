@@ -14,11 +14,14 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 const (
 	// DefaultAuditObjects is the number of objects in swept generations after which a recovery stops auditing them.
 	DefaultAuditObjects = 10_000_000
+	// maxMissing limits the sealed segments that a recovery unseals because their objects are missing.
+	maxMissing = 100_000
 	// headConcurrency is how many objects are looked up concurrently.
 	headConcurrency = 64
 	// listConcurrency is how many directories are listed concurrently.
@@ -37,6 +40,9 @@ type search struct {
 	// covered is the range of directories that were listed. It holds no objects.
 	covered inventory.Listing
 	found   map[string]object.Attributes
+	// missing holds the sealed segments whose objects are missing, and lostPages the pages that cannot be read.
+	missing   []inventory.MissingSegment
+	lostPages map[string]bool
 	// objects counts the objects with records that were seen.
 	objects int
 }
@@ -44,7 +50,7 @@ type search struct {
 func newSearch(b object.Bucket, clusterID string, base *fsm.View, baseOutdated bool) *search {
 	return &search{
 		bucket: b, lister: inventory.Lister{Bucket: b, ClusterID: clusterID, Parallel: listConcurrency}, base: base,
-		baseOutdated: baseOutdated, found: make(map[string]object.Attributes),
+		baseOutdated: baseOutdated, found: make(map[string]object.Attributes), lostPages: make(map[string]bool),
 	}
 }
 
@@ -64,36 +70,71 @@ func (s *search) listRecent(ctx context.Context) (*inventory.Listing, error) {
 // objects in them.
 func (s *search) audit(ctx context.Context, recent *inventory.Listing, limit int) error {
 	s.covered.Last = recent.Last
-	s.add(recent)
+	if err := s.add(ctx, recent); err != nil {
+		return err
+	}
 	for before := s.objects; s.covered.First > 0 && s.objects-before < limit; {
 		batch, err := s.lister.Batch(ctx, s.covered.First-1, 0)
 		if err != nil {
 			return err
 		}
-		s.add(batch)
+		if err := s.add(ctx, batch); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-func (s *search) add(l *inventory.Listing) {
+// add adds the objects of a listing that the backup has in memory, or does not have at all.
+func (s *search) add(ctx context.Context, l *inventory.Listing) error {
 	s.covered.First = l.First
 	s.objects += len(l.Objects)
-	maps.Copy(s.found, l.Objects)
+	if s.base == nil {
+		maps.Copy(s.found, maps.Collect(l.All()))
+		return nil
+	}
+	sealed, err := l.Compare(ctx, s.bucket, s.base)
+	if err != nil {
+		return err
+	}
+	for name, a := range l.All() {
+		if s.base.ObjectKnown(name) || !sealed.MayHave(name) {
+			s.found[name] = a
+		}
+	}
+	for i := range sealed.Lost {
+		s.lostPages[sealed.Lost[i].Object] = true
+	}
+	if s.missing = append(s.missing, sealed.Missing...); len(s.missing) > maxMissing || sealed.NumMissing > len(sealed.Missing) {
+		return fmt.Errorf("%w: the objects of more than %d sealed segments are missing (first: %s)", ErrIncomplete, maxMissing, s.missing[0].Object)
+	}
+	return nil
 }
 
-// lookUpListed looks up the objects that a view refers to and that no listing has covered.
+// unaudited counts the retained segments of the references that reach into generations that were not listed completely.
+func (s *search) unaudited(view *fsm.View) (segments int64) {
+	for ref := range view.References() {
+		if ref.DeletedMs == 0 && inventory.FirstOf(ref.Page.FirstGeneration) < s.covered.First {
+			segments += ref.Page.Segments
+		}
+	}
+	return segments
+}
+
+// lookUpListed looks up the objects that a view refers to, unless a listing has decided whether they exist.
 func (s *search) lookUpListed(ctx context.Context, view *fsm.View) error {
+	var unknown []string
+	for name := range view.ListedObjects() {
+		if _, ok := s.found[name]; !ok && !s.lostPages[name] && (!s.covered.Covers(name) || !s.base.ObjectKnown(name)) {
+			unknown = append(unknown, name)
+		}
+	}
 	var mu sync.Mutex // guards s.found
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(headConcurrency)
-	for name := range view.ListedObjects() {
-		if s.covered.Covers(name) {
-			continue
-		}
+	for _, name := range unknown {
 		eg.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, callTimeout)
-			defer cancel()
-			a, err := s.bucket.Head(ctx, name)
+			a, err := s.head(ctx, name)
 			switch {
 			case errors.Is(err, object.ErrNotFound):
 				return nil
@@ -102,20 +143,45 @@ func (s *search) lookUpListed(ctx context.Context, view *fsm.View) error {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			s.found[name] = a
-			s.objects++
+			if s.found[name] = a; !fsm.IsPage(name) && !s.covered.Covers(name) {
+				s.objects++
+			}
 			return nil
 		})
 	}
 	return eg.Wait()
 }
 
-// foundObjects returns the result, sorted by name.
-func (s *search) foundObjects() []fsm.FoundObject {
-	objects := make([]fsm.FoundObject, 0, len(s.found))
-	for name, a := range s.found {
-		objects = append(objects, fsm.FoundObject{Name: name, SizeBytes: a.SizeBytes})
+// head returns the attributes of an object, or of either copy of a page.
+func (s *search) head(ctx context.Context, name string) (object.Attributes, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	a, err := s.bucket.Head(ctx, name)
+	if errors.Is(err, object.ErrNotFound) && fsm.IsPage(name) {
+		return s.bucket.Head(ctx, page.Copies(name)[1])
 	}
-	slices.SortFunc(objects, func(a, b fsm.FoundObject) int { return strings.Compare(a.Name, b.Name) })
-	return objects
+	return a, err
+}
+
+// complete adds the objects of the search to those of a recovery, which may have footers already. The result is sorted by
+// name, and has only the pages that the base refers to and that are not known to be lost.
+func (s *search) complete(r *fsm.Recovery) {
+	known := make(map[string]fsm.FoundObject, len(r.Objects))
+	for _, o := range r.Objects {
+		known[o.Name] = o
+	}
+	r.Objects = make([]fsm.FoundObject, 0, len(s.found))
+	for name, a := range s.found {
+		o := known[name]
+		o.Name, o.SizeBytes = name, a.SizeBytes
+		if fsm.IsPage(name) {
+			if r.Base == nil || !r.Base.ObjectKnown(name) || s.lostPages[name] {
+				continue
+			}
+			sizeBytes, _ := r.Base.ObjectBytes(name) // The attributes may be those of a damaged copy.
+			o.SizeBytes = int64(sizeBytes)
+		}
+		r.Objects = append(r.Objects, o)
+	}
+	slices.SortFunc(r.Objects, func(a, b fsm.FoundObject) int { return strings.Compare(a.Name, b.Name) })
 }

@@ -44,6 +44,9 @@ type Plan struct {
 	Corrupt []string
 	// Objects is the number of segment objects that were found in the bucket.
 	Objects int
+	// Unaudited is an upper limit for the number of sealed segments whose objects were not looked for, because they are in
+	// generations that the audit has not reached.
+	Unaudited int64
 	// LastUpload is when the newest segment object was written, according to its writer's clock. It is zero if there
 	// are no segment objects.
 	LastUpload time.Time
@@ -101,17 +104,13 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	id := nextID(time.Now(), p.plannedListing, bases, recoveries)
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
-		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: p.search.foundObjects(),
-		Epochs: recoveries.allClaimed, BaseOutdated: len(p.Corrupt) > 0,
+		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Epochs: recoveries.allClaimed,
+		BaseOutdated: len(p.Corrupt) > 0,
 	}
 	if err := p.readSchemas(ctx, b, r, recoveries.claimed); err != nil {
 		return nil, err
 	}
-	if err := readFooters(ctx, b, r, func(name string) bool { return base == nil || !base.ObjectKnown(name) }); err != nil {
-		return nil, err
-	}
-	listed := r.ListedFootersNeeded()
-	if err := readFooters(ctx, b, r, func(name string) bool { return listed[name] }); err != nil {
+	if err := p.examineObjects(ctx, b, r); err != nil {
 		return nil, err
 	}
 	if p.View, p.Report, err = fsm.Recover(r); err != nil {
@@ -135,14 +134,30 @@ func (p *Plan) findObjects(ctx context.Context, bases []backup) error {
 		return err
 	}
 	p.plannedListing = listingOf(recent, bases)
-	if err := p.search.audit(ctx, recent, cmp.Or(p.cluster.AuditObjects, DefaultAuditObjects)); err != nil {
+	return p.search.audit(ctx, recent, cmp.Or(p.cluster.AuditObjects, DefaultAuditObjects))
+}
+
+// examineObjects gives a recovery the objects that were found with the footers that it needs, and looks up the others that
+// its base refers to.
+func (p *Plan) examineObjects(ctx context.Context, b object.Bucket, r *fsm.Recovery) error {
+	s := p.search
+	s.complete(r)
+	if err := readFooters(ctx, b, r, func(name string) bool { return r.Base == nil || !r.Base.ObjectKnown(name) }); err != nil {
 		return err
 	}
-	if p.search.base != nil {
-		err = p.search.lookUpListed(ctx, p.search.base)
+	if r.Base != nil {
+		if err := s.unseal(ctx, r); err != nil {
+			return err
+		}
+		if err := s.lookUpListed(ctx, r.Base); err != nil {
+			return err
+		}
+		s.complete(r)
+		p.Unaudited = s.unaudited(r.Base)
 	}
-	p.Objects = p.search.objects
-	return err
+	p.Objects = s.objects
+	listed := r.ListedFootersNeeded()
+	return readFooters(ctx, b, r, func(name string) bool { return listed[name] })
 }
 
 // readBase returns the newest readable metadata backup, or nil if there is none. It fails if that backup has a higher

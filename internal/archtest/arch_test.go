@@ -56,11 +56,12 @@ var areas = []area{
 	{"internal/certs", 2},
 	{"internal/iomutex", 0},
 	{"internal/pipenet", 0},
-	{"console", 0},            // static files; the application uses only the HTTP API
-	{"internal/cputime", 0},   // used by benchmarks
-	{"schema", 5},             // the schema languages, shared by the registry and the command line
-	{"storage/record", 5},     // the batch format, shared by the protocols and the log
-	{"storage/aborts", 15},    // combines the manifest with the indexes of segments
+	{"console", 0},          // static files; the application uses only the HTTP API
+	{"internal/cputime", 0}, // used by benchmarks
+	{"schema", 5},           // the schema languages, shared by the registry and the command line
+	{"storage/record", 5},   // the batch format, shared by the protocols and the log
+	{"storage/aborts", 15},  // combines the manifest with the indexes of segments
+	{"storage/page", 14},
 	{"storage/inventory", 15}, // compares the manifest with the bucket
 	{"storage/", 10},
 	{"fsm", 10},
@@ -76,6 +77,7 @@ var areas = []area{
 	{"shard/group", 24}, // a pure state machine that shards apply
 	{"shard/upload", 24},
 	{"shard/merge", 25},
+	{"shard/history", 26},
 	{"shard", 25},
 	{"broker/charts", 28},
 	{"broker/inflight", 28},

@@ -72,6 +72,7 @@ type Config struct {
 	ObjectGrace  time.Duration
 
 	GenerationInterval time.Duration
+	PageEntries        int
 
 	// UploadBytesPerSecond is 0 if there is no limit.
 	UploadBytesPerSecond int64
@@ -215,6 +216,7 @@ func (c *Config) settings() []setting {
 		{"replace-after", duration(&c.ReplaceAfter, time.Second, 30*24*time.Hour), "10m", "move a node's replicas to a spare node after the node has been down for this long"},
 		{"object-grace", duration(&c.ObjectGrace, time.Second, 365*24*time.Hour), "1h", "time to wait before deleting an object that is no longer referenced"},
 		{"generation-interval", duration(&c.GenerationInterval, time.Second, 24*time.Hour), "1h", "time after which new objects get the next generation in their names; an upload that takes longer may be repeated"},
+		{"page-entries", numberFrom(&c.PageEntries, 2, 4096), "4096", "number of old manifest entries that one page in the object store holds; lower values are for tests"},
 
 		{"merge-bytes-per-second", size(&c.MergeBytesPerSecond, 0, tib), "32MiB", "rate at which merges, purges and compaction read and write objects, or three times the upload rate if that is higher; merges slow down while writes are delayed; 0 disables all three"},
 		{"merge-memory", size(&c.MergeMemory, 16*mib, 64*gib), "256MiB", "memory for a merge or a compaction pass; half of it holds keys, at about 14 bytes per key"},

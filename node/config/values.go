@@ -169,8 +169,9 @@ func bounded[T cmp.Ordered](p *T, kind string, lo, hi T, format func(T) string, 
 	}}
 }
 
-func number(p *int, hi int) value {
-	const lo = 0
+func number(p *int, hi int) value { return numberFrom(p, 0, hi) }
+
+func numberFrom(p *int, lo, hi int) value {
 	return bounded(p, "number", lo, hi, strconv.Itoa, func(s, limits string) (int, error) {
 		n, err := strconv.Atoi(s)
 		if err != nil {

@@ -31,11 +31,17 @@ const (
 	CompactionDue
 	// CompactionOpenTransaction means that the uncompacted records wait for a transaction to end.
 	CompactionOpenTransaction
+	// CompactionUnsealing means that the partition was sealed before it became compacted, and is being unsealed.
+	CompactionUnsealing
+	// CompactionTooLarge means that the topic was sealed before it became compacted, and has too many segments to unseal.
+	CompactionTooLarge
 )
 
 // String returns the name of the state in the API.
 func (s CompactionState) String() string {
-	return [...]string{"off", "held", "clean", "too_young", "below_ratio", "settling", "due", "open_transaction"}[s]
+	return [...]string{
+		"off", "held", "clean", "too_young", "below_ratio", "settling", "due", "open_transaction", "unsealing", "too_large",
+	}[s]
 }
 
 // Compaction is the compaction state of a partition.
@@ -68,6 +74,9 @@ func (p Policy) Compaction(view *fsm.View, t *fsm.Topic, part *fsm.Partition, no
 }
 
 func (p Policy) compactionOf(part partition, nowMs int64) Compaction {
+	if part.HasSealed() {
+		return Compaction{State: CompactionUnsealing}
+	}
 	config := part.rules.compaction
 	d := measureDirty(part, nowMs)
 	c := Compaction{DirtyRatio: d.ratio(), end: d.end}

@@ -66,7 +66,7 @@ func (p Policy) mergedEnd(part partition) int64 {
 }
 
 // IsSmall reports whether a segment is small enough to be merged with its neighbors.
-func IsSmall(s fsm.Segment) bool { return s.SizeBytes < smallBytes }
+func IsSmall(s fsm.Segment) bool { return s.SizeBytes < smallBytes && !s.Sealed() }
 
 // dueIn returns the oldest run of a stretch that is due, or nil.
 func (p Policy) dueIn(part partition, stretch []fsm.Segment, level uint32, growing bool) []fsm.Segment {

@@ -3,7 +3,6 @@ package merge
 import (
 	"cmp"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
@@ -40,19 +39,14 @@ type location struct {
 	offset      int64
 }
 
-// indexAt returns the index of the first segment that ends after an offset, or the number of segments if there is none.
-func indexAt(p *fsm.Partition, offset int64) int {
-	return sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > offset })
-}
-
 // tailIndex returns the index of the first segment that is not settled.
-func (b *baseline) tailIndex(p partition) int { return indexAt(p.Partition, b.settled[p.ID]) }
+func (b *baseline) tailIndex(p partition) int { return p.SegmentIndex(b.settled[p.ID]) }
 
 // settledOffset returns where the tail of a partition starts. The tail includes the small segments before the earliest
 // due run, or before the end of the partition, because the result of a merge or an upload can complete their stretch.
 func (p Policy) settledOffset(part partition) int64 {
 	offset := p.mergedEnd(part)
-	for _, seg := range slices.Backward(part.Segments[:indexAt(part.Partition, offset)]) {
+	for _, seg := range slices.Backward(part.Segments[:part.SegmentIndex(offset)]) {
 		if !IsSmall(seg) || fsm.IsLost(seg.Object) {
 			break
 		}
@@ -117,6 +111,7 @@ func (p Policy) refresh(last []*Shard, view *fsm.View, now time.Time, scope Scop
 			s = &Shard{Number: part.Shard, policy: p, scope: &scope, baseline: newBaseline()}
 			if old := previous[part.Shard]; old != nil {
 				s.baseline, s.Objects, s.LiveBytes = old.baseline, old.Objects, old.LiveBytes
+				s.SealedSegments, s.Pages, s.Segments = old.SealedSegments, old.Pages, old.SealedSegments-old.Pages
 				s.refreshPurges(old, view)
 			}
 			shards[part.Shard] = s

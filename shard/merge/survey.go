@@ -78,6 +78,8 @@ func (b *Backlog) add(sinceMs int64) {
 type Shard struct {
 	Number            uint32
 	Objects, Segments int
+	// SealedSegments is the part of Segments that is in pages, and Pages is the number of references to those.
+	SealedSegments, Pages int
 	// DeadBytes estimates the bytes in the objects that are deleted, or were copied to another object. LiveBytes is the
 	// rest.
 	LiveBytes, DeadBytes int64
@@ -93,6 +95,7 @@ type Shard struct {
 	uploadedBytes  int64                   // within the inflowWindow
 	purgeableBytes int64                   // the dead bytes that have waited for Policy.settleMs
 	baseline       *baseline
+	sealedUsage    fsm.Usage
 
 	// The work that is due, most urgent first.
 	overdue, wasteful []*objectUsage
@@ -120,13 +123,17 @@ func (p Policy) Survey(view *fsm.View, now time.Time, scope Scope) []*Shard {
 			s.addCompaction(compaction{part, p.compactionOf(part, now.UnixMilli())})
 		}
 		for i := range part.Segments {
-			s.countSegment(part, &part.Segments[i])
+			if seg := &part.Segments[i]; !s.countSealed(view, seg) {
+				s.countSegment(part, seg)
+			}
 		}
 		s.baseline.settled[part.ID] = p.settledOffset(part)
 		s.addPartition(part, now.UnixMilli())
 	}
 	findSharedObjects(view, shards)
 	for _, s := range shards {
+		s.Objects, s.LiveBytes = int(s.sealedUsage.Objects()), s.sealedUsage.Bytes
+		s.Segments += s.SealedSegments - s.Pages
 		s.findPurges(view, now.UnixMilli())
 		s.locateSegments()
 		s.objects = nil
@@ -212,7 +219,7 @@ func (s *Shard) runsIn(objects []string, yield func(r Run, complete bool)) {
 			}
 		}
 		for _, l := range located[p.ID] {
-			visit(indexAt(p.Partition, l.offset))
+			visit(p.SegmentIndex(l.offset))
 		}
 		for i := s.baseline.tailIndex(p); i < len(p.Segments); i++ {
 			visit(i)

@@ -3,6 +3,7 @@ package inventory
 import (
 	"context"
 	"fmt"
+	"iter"
 	"strings"
 	"sync"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
@@ -29,8 +31,37 @@ type Listing struct {
 	First, Last Directory
 	// Objects holds the objects with records, by name.
 	Objects map[string]object.Attributes
+	// Pages holds the pages by name. The attributes are those of one copy.
+	Pages map[string]Page
 	// Requests estimates how many requests the listing took.
 	Requests int
+}
+
+// Page describes the copies of a page that a listing has found.
+type Page struct {
+	object.Attributes
+
+	Copies int
+}
+
+func newListing(first, last Directory) *Listing {
+	return &Listing{First: first, Last: last, Objects: make(map[string]object.Attributes), Pages: make(map[string]Page)}
+}
+
+// All iterates over the objects and the pages, by their names in the metadata.
+func (l *Listing) All() iter.Seq2[string, object.Attributes] {
+	return func(yield func(string, object.Attributes) bool) {
+		for name, a := range l.Objects {
+			if !yield(name, a) {
+				return
+			}
+		}
+		for name, p := range l.Pages {
+			if !yield(name, p.Attributes) {
+				return
+			}
+		}
+	}
 }
 
 // Covers reports whether the listing would have an object if it existed.
@@ -45,10 +76,10 @@ func (l *Listing) Covers(name string) bool {
 // Complete reports whether the listing covers the whole cluster.
 func (l *Listing) Complete() bool { return l.First == 0 && l.Last == lastDirectory }
 
-// Has reports whether the listing has found an object.
+// Has reports whether the listing has found an object, or a copy of a page.
 func (l *Listing) Has(name string) bool {
 	_, ok := l.Objects[name]
-	return ok
+	return ok || l.Pages[name].Copies > 0
 }
 
 // FitsOneBatch reports whether the cluster is so small that it can be listed as a whole. That takes fewer requests than
@@ -66,7 +97,7 @@ type Lister struct {
 // All lists the whole cluster, but keeps only the objects from a directory on. It finds every generation, even one that
 // the metadata does not know.
 func (ls Lister) All(ctx context.Context, first Directory) (*Listing, error) {
-	l := &Listing{First: first, Last: lastDirectory, Objects: make(map[string]object.Attributes)}
+	l := newListing(first, lastDirectory)
 	return l, ls.walk(ctx, ls.ClusterID+"/", l, new(sync.Mutex), l.Covers)
 }
 
@@ -76,13 +107,13 @@ func (ls Lister) Unswept(ctx context.Context, g fsm.Generations) (*Listing, erro
 	if g.FirstUnswept == 0 {
 		return ls.All(ctx, 0)
 	}
-	l := &Listing{First: FirstOf(g.FirstUnswept), Last: lastDirectory, Objects: make(map[string]object.Attributes)}
+	l := newListing(FirstOf(g.FirstUnswept), lastDirectory)
 	for generation := g.FirstUnswept; ; generation++ {
-		before := len(l.Objects)
+		before := len(l.Objects) + len(l.Pages)
 		if err := ls.walk(ctx, FirstOf(generation).prefix(ls.ClusterID), l, new(sync.Mutex), nil); err != nil {
 			return nil, err
 		}
-		if generation > g.Newest && len(l.Objects) == before {
+		if generation > g.Newest && len(l.Objects)+len(l.Pages) == before {
 			return l, nil
 		}
 	}
@@ -91,7 +122,7 @@ func (ls Lister) Unswept(ctx context.Context, g fsm.Generations) (*Listing, erro
 // Batch lists consecutive directories, starting at from, until it has listed to or the batch is full. It goes backward
 // if to is below from.
 func (ls Lister) Batch(ctx context.Context, from, to Directory) (*Listing, error) {
-	l := &Listing{First: from, Last: from, Objects: make(map[string]object.Attributes)}
+	l := newListing(from, from)
 	var mu sync.Mutex // guards l and the variables below
 	next, exhausted := from, false
 	take := func() (d Directory, ok bool) {
@@ -128,9 +159,14 @@ func (ls Lister) walk(ctx context.Context, prefix string, l *Listing, mu *sync.M
 	names := 0
 	err := object.Walk(ctx, ls.Bucket, prefix, func(a object.Attributes) error {
 		names++
-		if strings.HasSuffix(a.Name, segment.NameSuffix) && (keep == nil || keep(a.Name)) {
-			mu.Lock()
-			defer mu.Unlock()
+		if keep != nil && !keep(a.Name) {
+			return nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if name, ok := page.Of(a.Name); ok {
+			l.Pages[name] = Page{a, l.Pages[name].Copies + 1}
+		} else if strings.HasSuffix(a.Name, segment.NameSuffix) {
 			l.Objects[a.Name] = a
 		}
 		return nil

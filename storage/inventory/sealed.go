@@ -1,0 +1,114 @@
+package inventory
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
+)
+
+const (
+	// parallelPages is the number of pages that are read concurrently.
+	parallelPages = 16
+	// maxMissing limits the missing segments that one comparison returns.
+	maxMissing = 100_000
+)
+
+// ReadPages calls visit with the entries of each reference that may have objects of the generations from first to last. It
+// does not call visit concurrently. It returns the references whose pages are corrupt or missing, and fails on any other
+// error.
+func ReadPages(
+	ctx context.Context, b object.Getter, view *fsm.View, first, last uint32, visit func(*fsm.Reference, []fsm.PageEntry),
+) (lost []fsm.Reference, _ error) {
+	var mu sync.Mutex // guards lost and visit
+	eg, egCtx := errgroup.WithContext(ctx)
+	eg.SetLimit(parallelPages)
+	for ref := range view.References() {
+		if ref.Page.LastGeneration < first || ref.Page.FirstGeneration > last {
+			continue
+		}
+		eg.Go(func() error {
+			if err := egCtx.Err(); err != nil {
+				return err
+			}
+			entries, err := page.Read(egCtx, b, &ref)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err == nil:
+				visit(&ref, entries)
+			case page.Damaged(err):
+				lost = append(lost, ref)
+			default:
+				return err
+			}
+			return nil
+		})
+	}
+	err := eg.Wait()
+	return lost, err
+}
+
+// MissingSegment is a sealed segment with retained records, whose object is missing or has the wrong size.
+type MissingSegment struct {
+	fsm.Segment
+
+	PartitionID uint64
+}
+
+// Sealed is what the pages say about the objects in a listing.
+type Sealed struct {
+	// Missing holds at most maxMissing segments, and NumMissing counts all.
+	Missing    []MissingSegment
+	NumMissing int
+	// Lost holds the references whose pages are corrupt or missing.
+	Lost []fsm.Reference
+	// Requests is the number of pages that were read.
+	Requests int
+
+	view  *fsm.View
+	names map[string]struct{}
+}
+
+// Compare reads the pages that may have entries for the listing's directories. The view must be newer than the listing.
+func (l *Listing) Compare(ctx context.Context, b object.Getter, view *fsm.View) (*Sealed, error) {
+	s := &Sealed{view: view, names: make(map[string]struct{})}
+	var err error
+	s.Lost, err = ReadPages(ctx, b, view, l.First.Generation(), l.Last.Generation(), func(ref *fsm.Reference, entries []fsm.PageEntry) {
+		s.Requests++
+		p, _ := view.Partition(ref.PartitionID)
+		for i := range entries {
+			e := &entries[i]
+			if !l.Covers(e.Object) {
+				continue
+			}
+			a, ok := l.Objects[e.Object]
+			if ok {
+				s.names[a.Name] = struct{}{}
+			}
+			if ok && uint64(max(a.SizeBytes, 0)) == e.ObjectBytes || ref.DeletedMs != 0 || e.EndOffset <= p.LogStart {
+				continue
+			}
+			if s.NumMissing++; len(s.Missing) < maxMissing {
+				s.Missing = append(s.Missing, MissingSegment{e.Segment, ref.PartitionID})
+			}
+		}
+	})
+	return s, err
+}
+
+// MayHave reports whether an object of the listing has a sealed segment, or may have one in a lost page.
+func (s *Sealed) MayHave(name string) bool {
+	if _, ok := s.names[name]; ok {
+		return true
+	}
+	generation := fsm.GenerationOf(name)
+	return s.view.MayBeSealed(name) && slices.ContainsFunc(s.Lost, func(ref fsm.Reference) bool {
+		return ref.Page.FirstGeneration <= generation && generation <= ref.Page.LastGeneration
+	})
+}
