@@ -102,6 +102,8 @@ type Config struct {
 	ObjectGrace time.Duration
 	// GenerationInterval is how long a generation is the newest one. Default 1 h.
 	GenerationInterval time.Duration
+	// BatchObjects is how many objects the janitor lists at once. The default is inventory.BatchObjects.
+	BatchObjects int
 	// Logger may be nil.
 	Logger *slog.Logger
 	// Registerer may be nil.

@@ -31,7 +31,7 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 		return nil
 	}
 	list := func() (*inventory.Listing, error) { return j.lister(before).Unswept(ctx, before.Generations()) }
-	if inventory.FitsOneBatch(before) && !now.Before(j.auditNotBefore) {
+	if j.lister(before).FitsOneBatch(before) && !now.Before(j.auditNotBefore) {
 		list = func() (*inventory.Listing, error) { return j.lister(before).All(ctx, 0) }
 	}
 	found, err := j.scan(ctx, before, list)
@@ -58,7 +58,7 @@ func (j *janitor) audit(ctx context.Context) error {
 	now, before := time.Now(), j.cfg.Metadata.View()
 	g := before.Generations()
 	resting := g.AuditNext == 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() < minAuditPass*j.cfg.GenerationInterval
-	if g.FirstUnswept == 0 || resting || inventory.FitsOneBatch(before) || now.Before(j.auditNotBefore) {
+	if g.FirstUnswept == 0 || resting || j.lister(before).FitsOneBatch(before) || now.Before(j.auditNotBefore) {
 		return nil
 	}
 	last := inventory.FirstOf(g.FirstUnswept) - 1
@@ -84,7 +84,7 @@ func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory) error
 }
 
 func (j *janitor) lister(view *fsm.View) inventory.Lister {
-	return inventory.Lister{Bucket: j.cfg.Bucket, ClusterID: view.ClusterID()}
+	return inventory.Lister{Bucket: j.cfg.Bucket, ClusterID: view.ClusterID(), BatchObjects: j.cfg.BatchObjects}
 }
 
 // charge postpones the audit by the time in which the limit allows the given number of requests.

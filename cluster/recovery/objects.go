@@ -47,9 +47,9 @@ type search struct {
 	objects int
 }
 
-func newSearch(b object.Bucket, clusterID string, base *fsm.View, baseOutdated bool) *search {
+func newSearch(b object.Bucket, c Cluster, base *fsm.View, baseOutdated bool) *search {
 	return &search{
-		bucket: b, lister: inventory.Lister{Bucket: b, ClusterID: clusterID, Parallel: listConcurrency}, base: base,
+		bucket: b, lister: inventory.Lister{Bucket: b, ClusterID: c.ID, Parallel: listConcurrency, BatchObjects: c.BatchObjects}, base: base,
 		baseOutdated: baseOutdated, found: make(map[string]object.Attributes), lostPages: make(map[string]bool),
 	}
 }
@@ -57,7 +57,7 @@ func newSearch(b object.Bucket, clusterID string, base *fsm.View, baseOutdated b
 // listRecent lists at least all objects that are newer than the backup.
 func (s *search) listRecent(ctx context.Context) (*inventory.Listing, error) {
 	switch {
-	case s.base == nil || inventory.FitsOneBatch(s.base):
+	case s.base == nil || s.lister.FitsOneBatch(s.base):
 		return s.lister.All(ctx, 0)
 	case s.baseOutdated:
 		return s.lister.All(ctx, inventory.FirstOf(s.base.Generations().FirstUnswept))

@@ -29,6 +29,8 @@ type Cluster struct {
 	ObjectStore string
 	// AuditObjects limits how many objects of swept generations are audited. The default is DefaultAuditObjects.
 	AuditObjects int
+	// BatchObjects is how many objects are listed at once. The default is inventory.BatchObjects.
+	BatchObjects int
 }
 
 // Plan is a recovery that has been computed but not executed.
@@ -96,7 +98,7 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 			p.oldNodes[owner.NodeID] = owner.RaftAddr
 		}
 	}
-	p.search = newSearch(b, c.ID, base, len(p.Corrupt) > 0)
+	p.search = newSearch(b, c, base, len(p.Corrupt) > 0)
 	if err := p.findObjects(ctx, bases); err != nil {
 		return nil, err
 	}
@@ -306,7 +308,7 @@ func (p *Plan) CheckBucketUnchanged(ctx context.Context, b object.Bucket) error 
 	if err != nil {
 		return err
 	}
-	recent, err := newSearch(b, p.cluster.ID, p.search.base, p.search.baseOutdated).listRecent(ctx)
+	recent, err := p.search.listRecent(ctx)
 	if err != nil {
 		return err
 	}

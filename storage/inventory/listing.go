@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -84,7 +85,7 @@ func (l *Listing) Has(name string) bool {
 
 // FitsOneBatch reports whether the cluster is so small that it can be listed as a whole. That takes fewer requests than
 // listing each directory.
-func FitsOneBatch(view *fsm.View) bool { return view.NumObjects() <= BatchObjects }
+func FitsOneBatch(view *fsm.View) bool { return Lister{}.FitsOneBatch(view) }
 
 // Lister lists the objects of one cluster.
 type Lister struct {
@@ -92,6 +93,15 @@ type Lister struct {
 	ClusterID string
 	// Parallel is the number of directories that are listed concurrently. The default is 1.
 	Parallel int
+	// BatchObjects replaces the constant of that name if it is not 0.
+	BatchObjects int
+}
+
+func (ls Lister) batchObjects() int { return cmp.Or(ls.BatchObjects, BatchObjects) }
+
+// FitsOneBatch is like the function of that name, but uses the Lister's limit.
+func (ls Lister) FitsOneBatch(view *fsm.View) bool {
+	return view.NumObjects() <= int64(ls.batchObjects())
 }
 
 // All lists the whole cluster, but keeps only the objects from a directory on. It finds every generation, even one that
@@ -128,7 +138,7 @@ func (ls Lister) Batch(ctx context.Context, from, to Directory) (*Listing, error
 	take := func() (d Directory, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		if exhausted || len(l.Objects) >= BatchObjects || l.Requests >= batchRequests {
+		if exhausted || len(l.Objects) >= ls.batchObjects() || l.Requests >= batchRequests {
 			return 0, false
 		}
 		d, exhausted = next, next == to

@@ -1,0 +1,227 @@
+package history_test
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
+)
+
+// withCluster runs a test on a started cluster.
+func withCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, fsm.FeatureLevelHistory)
+		c.start()
+		test(t, c)
+	})
+}
+
+func TestIdleClusterComesToRest(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		objects := c.uploadSealed(c.createTopic("t", 2, nil)...)
+		c.run(settleTime)
+		view := c.meta.View()
+		require.False(t, view.ObjectKnown(objects[0]), "a sealed object must leave memory")
+		require.Len(t, c.stored(), len(objects)+2*3*2, "replaced pages must be deleted")
+		c.run(settleTime)
+		require.Equal(t, view.Index(), c.meta.View().Index(), "an idle cluster needs no generations, pages or backups")
+	})
+}
+
+func TestNothingIsSealedBelowTheFeatureLevel(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, fsm.FeatureLevelFloors)
+		c.start()
+		id := c.createTopic("t", 1, nil)[0]
+		for range 14 {
+			require.Zero(t, fsm.GenerationOf(c.upload(id)))
+		}
+		c.run(settleTime)
+		require.False(t, c.partition(id).HasSealed())
+		c.do(&metav1.SetFeatureLevel{Level: fsm.FeatureLevelHistory})
+		c.run(settleTime)
+		require.Equal(t, "4 4 2 . . . .", layout(c.partition(id)))
+	})
+}
+
+func TestGenerationWaitsForBackup(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		c.run(generationInterval)
+		c.hook.Store(new(func(op, name string) error {
+			if op == "PUT" && strings.Contains(name, "/metadata/") {
+				return object.ErrUnavailable
+			}
+			return nil
+		}))
+		for range 10 {
+			c.upload(id)
+			c.run(generationInterval)
+		}
+		require.EqualValues(t, 2, c.meta.View().Generations().Newest, "the newest backup has generation 1")
+	})
+}
+
+func TestRetentionBySizeEndsInsideAPage(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		objects := c.uploadSealed(id)
+		retained := c.partition(id).SegmentBytes() / 14 * 9
+		c.do(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{fsm.ConfigRetentionBytes: strconv.FormatInt(retained, 10)}})
+		c.run(grace)
+		require.EqualValues(t, 5*segmentRecords, c.partition(id).LogStart)
+		c.run(settleTime)
+		require.Equal(t, retained, c.partition(id).SegmentBytes())
+		for i, name := range objects {
+			require.Equal(t, i >= 5, c.stored()[name], "object %d", i)
+		}
+	})
+}
+
+func TestRetentionByTimeEndsInsideAPage(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		objects := c.uploadSealed(id)
+		const retention = 30 * time.Second
+		c.do(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{fsm.ConfigRetentionMs: "30000"}})
+		expired := func(at time.Time) (offset int64) {
+			for _, name := range objects {
+				if fsm.ObjectCreatedMs(name) < at.Add(-retention).UnixMilli() {
+					offset += segmentRecords
+				}
+			}
+			return offset
+		}
+		for c.partition(id).LogStart < 14*segmentRecords {
+			c.run(time.Second)
+			require.LessOrEqual(t, c.partition(id).LogStart, expired(time.Now()))
+			require.GreaterOrEqual(t, c.partition(id).LogStart, expired(time.Now().Add(-grace)), "retention runs once per grace period")
+		}
+	})
+}
+
+func TestDeletionKeepsItsDeadline(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		objects := c.uploadSealed(c.createTopic("t", 2, nil)...)
+		c.deleteTopic("t")
+		c.run(grace - time.Second)
+		require.Subset(t, slices.Collect(maps.Keys(c.stored())), objects, "the grace period has not ended")
+		c.run(4 * time.Second) // A round of the janitor, a backup, and another round.
+		for _, name := range objects {
+			require.False(t, c.stored()[name], "the wait in the release queue must count toward the grace period")
+		}
+	})
+}
+
+func TestDeletedRecordsArePurgedFromSealedObjects(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		kept := c.createTopic("kept", 1, nil)[0]
+		objects := c.uploadSealed(kept, c.createTopic("deleted", 1, nil)[0])
+		c.deleteTopic("deleted")
+		c.run(settleTime)
+		for _, name := range objects {
+			require.False(t, c.stored()[name])
+		}
+		require.EqualValues(t, 14*segmentRecords, c.partition(kept).UploadedEnd)
+		require.Zero(t, c.partition(kept).LogStart)
+	})
+}
+
+func TestSplitObjectWithoutFooterIsUnsealed(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		ids := c.createTopic("t", 2, nil)
+		objects := c.uploadSealed(ids...)
+		c.remove(objects[0])
+		c.trim(ids[0], segmentRecords)
+		c.run(settleTime)
+		require.Empty(t, slices.Collect(c.meta.View().SplitObjects()))
+		require.Equal(t, objects[0], c.partition(ids[1]).Segments[0].Object)
+	})
+}
+
+func TestCompactionUnsealsItsTopic(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		c.uploadSealed(id)
+		c.do(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{fsm.ConfigCleanupPolicy: "compact"}})
+		c.run(settleTime)
+		require.False(t, c.partition(id).HasSealed())
+		require.EqualValues(t, 14*segmentRecords, c.partition(id).CompactedEnd)
+	})
+}
+
+func TestLostPageKeepsItsObjects(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		objects := c.uploadSealed(id)
+		lost := c.partition(id).Segments[1].Object
+		copies := page.Copies(lost)
+		restore := c.remove(copies[:]...)
+		c.run(settleTime)
+		_, reported := c.missing.Load(lost)
+		require.True(t, reported)
+
+		gaps := c.recoverCluster(0).Report.Topics[0].Partitions[0].Gaps
+		require.Len(t, gaps, 1)
+		require.Equal(t, fsm.RecoveredGap{From: 4 * segmentRecords, To: 8 * segmentRecords, Object: lost, Reason: gaps[0].Reason}, gaps[0])
+
+		c.deleteTopic("t")
+		c.run(settleTime)
+		require.ElementsMatch(t, objects[4:8], slices.Collect(maps.Keys(c.stored())))
+		require.Positive(t, c.counter("streamhouse_janitor_deletion_overdue_seconds"))
+		restore()
+		c.run(3 * settleTime)
+		require.Empty(t, c.stored())
+	})
+}
+
+func TestRecoveryReportsMissingSealedObject(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		objects := c.uploadSealed(c.createTopic("t", 1, nil)...)
+		c.remove(objects[1])
+		c.batchObjects = 2
+		require.Equal(t, []string{objects[1]}, c.plan(0).Report.Missing())
+		require.Zero(t, c.plan(0).Unaudited)
+		require.Equal(t, len(objects)-1, c.plan(0).Objects)
+	})
+}
+
+func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		early := c.meta.View()
+		objects := c.uploadSealed(id)
+		var wholeListings atomic.Int32
+		c.hook.Store(new(func(op, name string) error {
+			if op == "LIST" && name == "C/" {
+				wholeListings.Add(1)
+			}
+			return nil
+		}))
+		c.batchObjects = 2
+		c.start()
+		late, _ := c.put(early, map[uint64]int64{id: 2 * segmentRecords})
+		c.remove(objects[5])
+		c.run(2 * settleTime)
+
+		require.Zero(t, wholeListings.Load())
+		require.False(t, c.stored()[late], "the audit must find a late upload")
+		_, reported := c.missing.Load(objects[5])
+		require.True(t, reported, "the audit must find a missing object")
+		require.Equal(t, "4 4 2 . . . .", layout(c.partition(id)), "the split reference must be joined again")
+	})
+}
