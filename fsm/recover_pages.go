@@ -32,3 +32,15 @@ func (rb *rebuild) releaseTrimmedReferences(p *Partition) {
 		p.trimmedMs = rb.in.TimeMs
 	}
 }
+
+// PageEntry returns the entry that a page would have for the object's segment of a partition, according to its footer. An
+// object is sealed only while the manifest lists all its segments.
+func (o *FoundObject) PageEntry(partitionID uint64) (PageEntry, bool) {
+	entries := FooterEntries(o.Footer)
+	for _, e := range entries {
+		if e.GetPartitionId() == partitionID {
+			return PageEntry{newSegment(o.Name, e), uint64(max(o.SizeBytes, 0)), uint32(len(entries))}, true
+		}
+	}
+	return PageEntry{}, false
+}

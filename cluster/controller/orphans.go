@@ -26,7 +26,7 @@ type findings struct {
 	listing *inventory.Listing
 	// firstUnfinished is the oldest generation with an orphan that is too young to be examined.
 	firstUnfinished uint32
-	// readErr is the first failure to examine an orphan.
+	// readErr is the first failure to read a page or to examine an orphan.
 	readErr error
 }
 
@@ -72,7 +72,7 @@ func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inve
 	var unneeded, kept []string
 	unneeded, kept, found.readErr = j.classifyOrphans(ctx, view, orphans, listing)
 	j.noteKept(listing, kept)
-	found.readErr = cmp.Or(found.readErr, j.dropUnderPages(ctx, view, orphans, unneeded))
+	found.readErr = cmp.Or(sealed.Err, found.readErr, j.dropUnderPages(ctx, view, orphans, unneeded))
 	return found, j.drop(ctx, slices.DeleteFunc(unneeded, view.MayBeSealed))
 }
 

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func (s *search) add(ctx context.Context, l *inventory.Listing) error {
 		return nil
 	}
 	sealed, err := l.Compare(ctx, s.bucket, s.base)
-	if err != nil {
+	if err = cmp.Or(err, sealed.Err); err != nil {
 		return err
 	}
 	for name, a := range l.All() {

@@ -1,7 +1,9 @@
 package history_test
 
 import (
+	"bytes"
 	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -223,5 +226,63 @@ func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
 		_, reported := c.missing.Load(objects[5])
 		require.True(t, reported, "the audit must find a missing object")
 		require.Equal(t, "4 4 2 . . . .", layout(c.partition(id)), "the split reference must be joined again")
+	})
+}
+
+func TestUnreadablePageStopsNothingElse(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("archived", 1, nil)[0]
+		objects := c.uploadSealed(id)
+		denied := c.partition(id).Segments[0].Object
+		c.hook.Store(new(func(op, name string) error {
+			if op == "GET" && strings.HasPrefix(name, denied) {
+				return object.ErrDenied
+			}
+			return nil
+		}))
+		c.uploadSealed(c.createTopic("other", 1, nil)...)
+		c.run(settleTime)
+		require.Subset(t, slices.Collect(maps.Keys(c.stored())), objects)
+	})
+}
+
+func TestLostPageIsRebuiltFromFooters(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		ids := c.createTopic("t", 2, nil)
+		objects := c.uploadSealed(ids...)
+		c.stop()
+		// The page has two references, and an orphan has the offsets of one of its entries.
+		require.NoError(t, c.editor().Unseal(c.ctx(), ids[0], segmentRecords, 2*segmentRecords))
+		lost := c.partition(ids[0]).Segments[0].Object
+		copies := page.Copies(lost)
+		c.remove(copies[:]...)
+		require.NoError(t, c.bucket.Put(c.ctx(), copies[0], strings.NewReader("x"), 1))
+		c.start()
+		c.run(2 * time.Second)
+		c.stop()
+		require.Equal(t, "1 . 2 4 2 . . . .", layout(c.partition(ids[0])))
+		data, err := object.RangeReader{Getter: c.bucket}.ReadRange(c.ctx(), objects[2], 0, 1<<20)
+		require.NoError(t, err)
+		require.NoError(t, c.bucket.Put(c.ctx(), path.Dir(objects[2])+"/"+path.Base(objects[9]), bytes.NewReader(data), int64(len(data))))
+
+		restore := c.remove(objects[3])
+		_, err = recovery.RebuildPage(c.ctx(), c.bucket, "C", lost)
+		require.ErrorContains(t, err, "offsets 4 to 7: the objects in the bucket do not add up")
+		restore()
+		rebuilt, err := recovery.RebuildPage(c.ctx(), c.bucket, "C", lost)
+		require.NoError(t, err)
+		require.Equal(t, copies[:], rebuilt.Written)
+		pages := page.NewCache(c.bucket, nil)
+		defer pages.Close()
+		var listed []string
+		for s, err := range pages.Scan(c.ctx(), c.partition(ids[0]), 0, nil) {
+			require.NoError(t, err)
+			listed = append(listed, s.Object)
+		}
+		require.Equal(t, objects, listed)
+
+		rebuilt, err = recovery.RebuildPage(c.ctx(), c.bucket, "C", lost)
+		require.NoError(t, err)
+		require.Equal(t, &recovery.RebuiltPage{Segments: 3}, rebuilt, "an intact page needs no footers and no writes")
 	})
 }

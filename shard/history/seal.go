@@ -75,14 +75,11 @@ func (k *Keeper) settled(view *fsm.View, t *fsm.Topic, p *fsm.Partition, nowMs i
 	mergedEnd := k.cfg.Policy.MergedEnd(t, p)
 	return func(i int) bool {
 		s := &p.Segments[i]
-		if !view.Sealable(p, i) {
-			return false
-		}
 		if s.Sealed() {
-			return !k.waits(s.Object)
+			return !k.waits(s.Object) && view.Sealable(p, i)
 		}
 		_, uploadedMs := s.UploadTimes() // Retention corrects a time in the future, but only in memory.
-		return head <= i && i < tail && uploadedMs <= nowMs && (s.EndOffset <= mergedEnd || !merge.IsSmall(*s))
+		return head <= i && i < tail && uploadedMs <= nowMs && (s.EndOffset <= mergedEnd || !merge.IsSmall(*s)) && view.Sealable(p, i)
 	}
 }
 

@@ -102,10 +102,10 @@ func (k *Keeper) searchPages(ctx context.Context, view *fsm.View, objects map[st
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
-	_, err := inventory.ReadPages(ctx, k.Bucket, view, first, last, func(ref *fsm.Reference, entries []fsm.PageEntry) {
+	unread, err := inventory.ReadPages(ctx, k.Bucket, view, first, last, func(ref *fsm.Reference, entries []fsm.PageEntry) {
 		if slices.ContainsFunc(entries, func(e fsm.PageEntry) bool { return objects[e.Object] }) {
 			found.add(*ref)
 		}
 	})
-	return err
+	return cmp.Or(err, unread.Err)
 }

@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -19,13 +20,20 @@ const (
 	maxMissing = 100_000
 )
 
+// Unread describes the pages that could not be read.
+type Unread struct {
+	// Lost holds the references whose pages are corrupt or missing, and Failed those whose downloads failed.
+	Lost, Failed []fsm.Reference
+	// Err is the first error of such a download.
+	Err error
+}
+
 // ReadPages calls visit with the entries of each reference that may have objects of the generations from first to last. It
-// does not call visit concurrently. It returns the references whose pages are corrupt or missing, and fails on any other
-// error.
+// does not call visit concurrently. It fails only if so many downloads do that the whole store may be failing.
 func ReadPages(
 	ctx context.Context, b object.Getter, view *fsm.View, first, last uint32, visit func(*fsm.Reference, []fsm.PageEntry),
-) (lost []fsm.Reference, _ error) {
-	var mu sync.Mutex // guards lost and visit
+) (unread Unread, _ error) {
+	var mu sync.Mutex // guards unread and visit
 	eg, egCtx := errgroup.WithContext(ctx)
 	eg.SetLimit(parallelPages)
 	for ref := range view.References() {
@@ -43,7 +51,9 @@ func ReadPages(
 			case err == nil:
 				visit(&ref, entries)
 			case page.Damaged(err):
-				lost = append(lost, ref)
+				unread.Lost = append(unread.Lost, ref)
+			case len(unread.Failed) < parallelPages:
+				unread.Failed, unread.Err = append(unread.Failed, ref), cmp.Or(unread.Err, err)
 			default:
 				return err
 			}
@@ -51,7 +61,7 @@ func ReadPages(
 		})
 	}
 	err := eg.Wait()
-	return lost, err
+	return unread, err
 }
 
 // MissingSegment is a sealed segment with retained records, whose object is missing or has the wrong size.
@@ -63,11 +73,11 @@ type MissingSegment struct {
 
 // Sealed is what the pages say about the objects in a listing.
 type Sealed struct {
+	Unread
+
 	// Missing holds at most maxMissing segments, and NumMissing counts all.
 	Missing    []MissingSegment
 	NumMissing int
-	// Lost holds the references whose pages are corrupt or missing.
-	Lost []fsm.Reference
 	// Requests is the number of pages that were read.
 	Requests int
 
@@ -79,7 +89,7 @@ type Sealed struct {
 func (l *Listing) Compare(ctx context.Context, b object.Getter, view *fsm.View) (*Sealed, error) {
 	s := &Sealed{view: view, names: make(map[string]struct{})}
 	var err error
-	s.Lost, err = ReadPages(ctx, b, view, l.First.Generation(), l.Last.Generation(), func(ref *fsm.Reference, entries []fsm.PageEntry) {
+	s.Unread, err = ReadPages(ctx, b, view, l.First.Generation(), l.Last.Generation(), func(ref *fsm.Reference, entries []fsm.PageEntry) {
 		s.Requests++
 		p, _ := view.Partition(ref.PartitionID)
 		for i := range entries {
@@ -102,13 +112,14 @@ func (l *Listing) Compare(ctx context.Context, b object.Getter, view *fsm.View) 
 	return s, err
 }
 
-// MayHave reports whether an object of the listing has a sealed segment, or may have one in a lost page.
+// MayHave reports whether an object of the listing has a sealed segment, or may have one in an unread page.
 func (s *Sealed) MayHave(name string) bool {
 	if _, ok := s.names[name]; ok {
 		return true
 	}
 	generation := fsm.GenerationOf(name)
-	return s.view.MayBeSealed(name) && slices.ContainsFunc(s.Lost, func(ref fsm.Reference) bool {
+	spans := func(ref fsm.Reference) bool {
 		return ref.Page.FirstGeneration <= generation && generation <= ref.Page.LastGeneration
-	})
+	}
+	return s.view.MayBeSealed(name) && (slices.ContainsFunc(s.Lost, spans) || slices.ContainsFunc(s.Failed, spans))
 }
