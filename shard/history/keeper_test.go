@@ -117,6 +117,19 @@ func TestRetentionByTimeEndsInsideAPage(t *testing.T) {
 	})
 }
 
+func TestRetentionStopsAtASealedRecordThatWaitsInAQueue(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		c.uploadSealed(id)
+		c.do(&metav1.ChangeShareGroup{Group: "q", Id: 1, Subscribe: []*metav1.ShareOffset{{PartitionId: id}}})
+		waiting := &metav1.ShareOffset{PartitionId: id, Generation: 1, RetainFrom: new(int64(6*segmentRecords + 1))}
+		c.do(&metav1.SaveShareOffsets{Group: "q", Offsets: []*metav1.ShareOffset{waiting}})
+		c.do(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{fsm.ConfigRetentionMs: "1000"}})
+		c.run(grace)
+		require.EqualValues(t, 6*segmentRecords, c.partition(id).LogStart)
+	})
+}
+
 func TestDeletionKeepsItsDeadline(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		objects := c.uploadSealed(c.createTopic("t", 2, nil)...)

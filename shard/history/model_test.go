@@ -105,7 +105,9 @@ func (m *model) runSteps() {
 		m.views = append(m.views, m.meta.View())
 		m.disturb()
 		m.run(time.Second)
-		m.check(m.meta.View())
+		for name := range m.check(m.meta.View()) {
+			m.committed[name] = true
+		}
 	}
 }
 
@@ -252,7 +254,7 @@ func (m *model) check(view *fsm.View) map[string][]fsm.PageEntry {
 			for i, e := range m.flatten(view, p) {
 				require.True(m.t, e.BaseOffset == next || i == 0 && e.BaseOffset < next, "the segments must cover each offset once")
 				next, bytes = e.EndOffset, bytes+int64(e.SizeBytes)
-				byObject[e.Object], m.committed[e.Object] = append(byObject[e.Object], e), true
+				byObject[e.Object] = append(byObject[e.Object], e)
 			}
 			require.Equal(m.t, p.NextBase(), next)
 			require.Equal(m.t, p.SegmentBytes(), bytes)
