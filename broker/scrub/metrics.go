@@ -13,6 +13,8 @@ type metrics struct {
 	compared  prometheus.Counter
 	diverged  prometheus.Gauge
 	rounds    prometheus.Counter
+	progress  prometheus.Gauge
+	lost      *prometheus.GaugeVec
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -46,6 +48,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Name: "streamhouse_scrub_rounds_total",
 			Help: "Total number of completed scrub rounds. A round reads all data that this node is responsible for.",
 		}),
+		progress: f.NewGauge(prometheus.GaugeOpts{
+			Name: "streamhouse_scrub_sealed_progress_ratio",
+			Help: "Fraction of the sealed segments of the partitions that this node leads that the scrubber's current pass has checked. It is 0 while unknown.",
+		}),
+		lost: f.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "streamhouse_history_lost_segments",
+			Help: "Number of segments that cannot be read because both copies of their page are corrupt or missing. A node reports at most 100 ranges.",
+		}, []string{"topic", "partition", "offsets", "page"}),
 	}
 	for _, kind := range []string{"log", "object"} {
 		m.bytes.WithLabelValues(kind)

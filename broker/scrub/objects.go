@@ -48,7 +48,7 @@ func manifestListings(view *fsm.View, want func(p *fsm.Partition, object string)
 			}
 			for i := range p.Segments {
 				name := p.Segments[i].Object
-				if fsm.IsLost(name) || !want(p, name) {
+				if p.Segments[i].Sealed() || fsm.IsLost(name) || !want(p, name) {
 					continue
 				}
 				l := found[name]

@@ -96,6 +96,8 @@ type Scrubber struct {
 	corruptObjects map[string]*finding // corrupt objects, by name
 	roundStart     time.Time           // start of the last completed round, or the node's first start
 	lastChecked    string              // the last object that an unfinished round has checked
+	pass           pass                // the pass over the sealed segments
+	lastPassEnd    time.Time           // end of the last pass that skipped nothing
 	unsaved        bool                // whether the fields above have changed since the last save
 	rechecks       uint64              // number of rechecks of objects so far
 	replicaErrors  map[string]error    // the error of each corrupt or diverged replica, by id
@@ -172,6 +174,7 @@ func (s *Scrubber) recordRound(start time.Time) {
 func (s *Scrubber) recheck(ctx context.Context) {
 	s.recheckReplicas(ctx)
 	s.recheckObjects(ctx)
+	s.metrics.progress.Set(s.Progress().Ratio())
 	s.save()
 }
 
