@@ -18,7 +18,7 @@ import (
 
 func newLagMonitor(cfg *Config) *lag.Monitor {
 	return lag.New(lag.Config{
-		View: cfg.Metadata.View, Probe: cfg.Router.Probe, Segments: cfg.Segments,
+		View: cfg.Metadata.View, Probe: cfg.Router.Probe, Segments: cfg.Segments, Pages: cfg.Broker.Reader().Pages(),
 		Coordinator: func(shard uint32) (lag.Coordinator, error) {
 			local, ok := cfg.Router.Local(shard)
 			if !ok {

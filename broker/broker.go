@@ -51,7 +51,7 @@ func New(cfg Config) (*Broker, error) {
 	}
 	b.reader = fetch.New(fetch.Config{
 		NodeID: cfg.NodeID, Metadata: b.meta, Auth: b.auth, Router: b.router, Locator: b.locator, History: cfg.History,
-		Watermarks: b.watermarks, MaxRequestBytes: cfg.MaxRequestBytes,
+		Pages: cfg.Pages, Watermarks: b.watermarks, MaxRequestBytes: cfg.MaxRequestBytes,
 		CountBytes: cfg.CountBytes, CountRecords: b.countConsumed, Tracer: b.tracer,
 	})
 	return b, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 // Config configures a Broker. NodeID, Metadata, Commands, Auth, Router and History are required.
@@ -27,6 +28,8 @@ type Config struct {
 	// Router sends requests to shard leaders.
 	Router  *routing.Router
 	History fetch.History
+	// Pages resolves sealed history. It may be nil if there is none.
+	Pages *page.Cache
 	// Alive reports whether gossip considers a node alive. If nil, all nodes count as alive.
 	Alive func(nodeID string) bool
 	// CountBytes counts the bytes that consumers receive, for the balancer. It may be nil.

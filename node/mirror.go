@@ -23,7 +23,7 @@ func (n *Node) newMirrors(router *routing.Router) {
 	n.copier = copier.New(copier.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Sources: n.sources, LedShards: n.ledShards, Connections: n.store.Connections,
 		Scheduler: n.uploads, MemoryBytes: n.cfg.MirrorMemory, MaxBatchBytes: n.cfg.MaxRequestBytes, CountIn: n.meter.CountIn,
-		Logger: n.log, Registerer: n.reg,
+		Pages: n.pages, Logger: n.log, Registerer: n.reg,
 	})
 	n.mirrors = mirror.New(mirror.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: n.group, Router: router, Sources: n.sources,

@@ -70,7 +70,8 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	n.broker, err = broker.New(broker.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: n.group, Auth: n.auth, Router: router,
 		Registry:       registry.New(registry.Config{Metadata: n.group, Auth: n.auth, Registerer: n.reg, AwaitMirror: n.awaitMirroredSchemas}),
-		History:        prefetch.New(n.blockCache),
+		History:        prefetch.New(n.blockCache, n.pages),
+		Pages:          n.pages,
 		CountBytes:     n.meter.CountOut,
 		Alive:          n.alive,
 		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,

@@ -50,7 +50,7 @@ func mergeOf(p *fsm.Partition, run memRun) segment.Merge {
 		bytes += uint64(len(m.data))
 	}
 	s, ok := p.FindSegment(run[0].base)
-	if !ok || !s.Merged() || s.BaseOffset != run[0].base || s.SizeBytes != bytes {
+	if !ok || s.Sealed() || !s.Merged() || s.BaseOffset != run[0].base || s.SizeBytes != bytes {
 		return segment.Merge{}
 	}
 	return segment.Merge{

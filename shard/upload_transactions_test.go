@@ -42,7 +42,7 @@ func (n *node) flushManifest() *fsm.Partition {
 
 func (n *node) requireUploadedAborts(p *fsm.Partition, complete bool, want ...record.AbortedRange) {
 	n.t.Helper()
-	ranges, isComplete, err := aborts.Collect(n.t.Context(), n.segments, p, 0, p.UploadedEnd)
+	ranges, isComplete, err := aborts.Collect(n.t.Context(), n.segments, nil, p, 0, p.UploadedEnd)
 	require.NoError(n.t, err)
 	require.Equal(n.t, want, ranges)
 	require.Equal(n.t, complete, isComplete)
@@ -186,7 +186,7 @@ func TestObjectRestoredAfterRecoveryKeepsEveryOutcome(t *testing.T) {
 		n.waitLeader()
 		n.write(1, 1, "later", false)
 		p := n.flushManifest()
-		_, _, err = aborts.Collect(t.Context(), n.segments, p, 1, 2)
+		_, _, err = aborts.Collect(t.Context(), n.segments, nil, p, 1, 2)
 		require.ErrorIs(t, err, object.ErrNotFound)
 
 		require.NoError(t, n.bucket.Put(t.Context(), name, bytes.NewReader(data), int64(size)))

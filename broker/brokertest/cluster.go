@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/storage/page/pagetest"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -45,6 +46,7 @@ func NewCluster(t *testing.T, replicas bool) *Cluster {
 		Meta: NewMetadata(t), Shards: []*Shard{newShard("n1/r"), newShard("n2/r")}, Local: &Replicas{replicas: make(map[uint32]routing.Replica)},
 		Peers: Peers{"n2": NewPeer("n2"), "n3": NewPeer("n3")}, History: &History{Logs: make(map[string][]record.Batch), Errs: make(map[string]error)},
 	}
+	c.History.Pages, c.History.PageStore = pagetest.NewCache(t)
 	if !replicas {
 		c.Shards[0].LeaderID = "n3/r"
 	}

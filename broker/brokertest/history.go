@@ -8,6 +8,8 @@ import (
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/storage/page"
+	"github.com/streamhouse/streamhouse/storage/page/pagetest"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -22,6 +24,9 @@ type History struct {
 	Indexes map[string]segment.Lists
 	// Hangs makes reads block until their context is done.
 	Hangs bool
+	// Pages resolves the references that Cluster.Seal creates. It reads from PageStore.
+	Pages     *page.Cache
+	PageStore *pagetest.Store
 }
 
 // Read implements fetch.History.

@@ -12,7 +12,7 @@ import (
 
 // Aborted implements fetch.History.
 func (h *History) Aborted(ctx context.Context, p *fsm.Partition, from, to int64) ([]record.AbortedRange, bool, error) {
-	return aborts.Collect(ctx, h, p, from, to)
+	return aborts.Collect(ctx, h, h.Pages, p, from, to)
 }
 
 // Lists implements aborts.Indexes.

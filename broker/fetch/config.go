@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -42,6 +43,8 @@ type Config struct {
 	Router   *routing.Router
 	Locator  *locate.Locator
 	History  History
+	// Pages resolves sealed history.
+	Pages *page.Cache
 	// Watermarks caches the ends of partitions. Its owner must remove the deleted partitions.
 	Watermarks *routing.Watermarks
 	// MaxRequestBytes limits the size of the batches that one read returns.

@@ -54,7 +54,8 @@ func (p *readPass) readAll(ctx context.Context, reads []PartitionRead, timeout t
 			p.serve(ctx, r)
 		}
 	}
-	if p.bytes == 0 {
+	if p.bytes == 0 && len(deferred) > 0 {
+		p.awaitPages(ctx, deferred)
 		p.awaitHistory(ctx, deferred)
 	}
 	for i := range reads {
@@ -76,21 +77,9 @@ func (p *readPass) prepareHistory(ctx context.Context, reads []PartitionRead) (d
 	var owners []*PartitionRead
 	for i := range reads {
 		r := &reads[i]
-		partition := r.ref.Partition
-		if r.replica == nil || r.Offset >= partition.UploadedEnd {
-			continue
-		}
-		end := p.endOfHistory(partition)
-		s, ok := partition.FindSegment(r.Offset)
-		for ok && s.SizeBytes == 0 && !fsm.IsLost(s.Object) { // The read will skip the segments that compaction has emptied.
-			s, ok = partition.FindSegment(s.EndOffset)
-		}
-		if ok && r.Offset < end && !fsm.IsLost(s.Object) {
+		if req, ok := p.historyRequest(r); ok {
 			r.inHistory = true
-			reqs = append(reqs, prefetch.Request{
-				Partition: partition, Segment: s, Offset: max(r.Offset, s.BaseOffset), MaxBytes: max(min(r.MaxBytes, p.maxBytes), 1), End: end,
-			})
-			owners = append(owners, r)
+			reqs, owners = append(reqs, req), append(owners, r)
 		}
 	}
 	if len(reqs) == 0 {
@@ -103,6 +92,60 @@ func (p *readPass) prepareHistory(ctx context.Context, reads []PartitionRead) (d
 		}
 	}
 	return deferred
+}
+
+// historyRequest returns the request for a read, or false if it needs nothing from the object store. It does not wait for
+// a page, but starts to download it.
+func (p *readPass) historyRequest(r *PartitionRead) (prefetch.Request, bool) {
+	partition := r.ref.Partition
+	if r.replica == nil || r.Offset >= partition.UploadedEnd {
+		return prefetch.Request{}, false
+	}
+	end := p.endOfHistory(partition)
+	if r.Offset >= end {
+		return prefetch.Request{}, false
+	}
+	s, ok := p.cfg.Pages.Peek(partition, r.Offset)
+	offset := r.Offset
+	for ok && s.SizeBytes == 0 && !fsm.IsLost(s.Object) { // The read will skip the segments that compaction has emptied.
+		offset = s.EndOffset
+		s, ok = p.cfg.Pages.Peek(partition, offset)
+	}
+	if !ok || fsm.IsLost(s.Object) {
+		return prefetch.Request{}, false
+	}
+	return prefetch.Request{Partition: partition, Segment: s, Offset: offset, MaxBytes: max(min(r.MaxBytes, p.maxBytes), 1), End: end}, true
+}
+
+// awaitPages waits for the page of the first deferred read if it is sealed, and for another stragglerWait for the other
+// pages. It then starts the GETs for the records together. Otherwise, each would start only when its read is served.
+func (p *readPass) awaitPages(ctx context.Context, deferred []*PartitionRead) {
+	await := func(ctx context.Context, r *PartitionRead) (sealed bool, err error) {
+		s, ok := r.ref.Partition.FindSegment(r.Offset)
+		if sealed = ok && s.Sealed(); sealed {
+			_, err = p.resolveSealed(ctx, r.ref.Partition, s, r.Offset)
+		}
+		return sealed, err
+	}
+	sealed, err := await(ctx, deferred[0])
+	if ctx.Err() != nil && err != nil && reason.IsOutage(err) {
+		deferred[0].Stalled = err
+	}
+	if !sealed || ctx.Err() != nil {
+		return
+	}
+	stragglers, cancel := context.WithTimeout(ctx, stragglerWait)
+	defer cancel()
+	var reqs []prefetch.Request
+	for i, r := range deferred {
+		if i > 0 && stragglers.Err() == nil {
+			_, _ = await(stragglers, r) // The read reports an error.
+		}
+		if req, ok := p.historyRequest(r); ok {
+			reqs = append(reqs, req)
+		}
+	}
+	p.cfg.History.Prepare(ctx, reqs, max(p.maxBytes, 1))
 }
 
 // awaitHistory serves deferred reads in order. It waits for the object store until one of them has records, and then

@@ -25,7 +25,7 @@ func newFixture(t *testing.T) *fixture {
 	c := brokertest.NewCluster(t, true)
 	authorizer := auth.New(auth.Config{Metadata: c.Meta})
 	return &fixture{Cluster: c, Reader: New(Config{
-		NodeID: "n1", Metadata: c.Meta, Auth: authorizer, Router: c.Router, History: c.History,
+		NodeID: "n1", Metadata: c.Meta, Auth: authorizer, Router: c.Router, History: c.History, Pages: c.History.Pages,
 		Locator:    locate.New("n1", c.Meta, authorizer, c.Router, func(string) bool { return true }),
 		Watermarks: routing.NewWatermarks(), MaxRequestBytes: routing.DefaultMaxRequestBytes,
 		CountBytes: func(uint64, int) {}, CountRecords: func(string, string, int) {},

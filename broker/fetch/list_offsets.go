@@ -170,7 +170,17 @@ func (rd *Reader) skipOlder(ctx context.Context, p *fsm.Partition, offset, times
 	if !ok {
 		return offset
 	}
-	if s.MaxDataTimestampMs() < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object) {
+	older := func(s *fsm.Segment) bool {
+		return s.MaxDataTimestampMs() < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object)
+	}
+	if older(s) {
+		return s.EndOffset
+	}
+	s, err := rd.resolveSealed(ctx, p, s, offset)
+	if err != nil {
+		return offset // The read reports the error.
+	}
+	if older(s) {
 		return s.EndOffset
 	}
 	next, err := rd.cfg.History.SkipOlder(ctx, p.ID, s, offset, timestampMs)
@@ -246,14 +256,19 @@ func (rd *Reader) findTimeOnLeader(ctx context.Context, p *fsm.Partition, timest
 	return found, err
 }
 
-// findTimeInSegments searches the uploaded segments, skipping those whose records are all older than timestampMs.
+// findTimeInSegments searches the uploaded segments, skipping the segments and pages whose records are all older than
+// timestampMs.
 func (rd *Reader) findTimeInSegments(ctx context.Context, p *fsm.Partition, timestampMs int64) (offset, foundMs int64, found bool, err error) {
-	for i := range p.Segments {
-		s := &p.Segments[i]
-		if s.MaxTimestampMs < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object) {
+	mayMatch := func(s *fsm.Segment) bool {
+		return s.MaxTimestampMs >= timestampMs && s.SizeBytes > 0 && !fsm.IsLost(s.Object)
+	}
+	for s, err := range rd.cfg.Pages.Scan(ctx, p, p.LogStart, mayMatch) {
+		if !mayMatch(s) {
 			continue
 		}
-		offset, foundMs, found, err = rd.cfg.History.FindTime(ctx, p.ID, s, timestampMs)
+		if err == nil {
+			offset, foundMs, found, err = rd.cfg.History.FindTime(ctx, p.ID, s, timestampMs)
+		}
 		if err == nil && found && offset < p.LogStart {
 			offset, foundMs, found, err = rd.scanSegment(ctx, p, s, timestampMs)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 // recentCopyAge is the age up to which the reads of a mirror's copies do not count as hits or misses of the cache.
@@ -34,7 +35,11 @@ func (rd *Reader) readHistory(ctx context.Context, p *fsm.Partition, offset int6
 		if fsm.IsLost(s.Object) {
 			return nil, lostError(s)
 		}
-		data, err := rd.readSegment(ctx, p, s, offset, maxBytes)
+		var data []byte
+		s, err := rd.resolveSealed(ctx, p, s, offset)
+		if err == nil {
+			data, err = rd.readSegment(ctx, p, s, offset, maxBytes)
+		}
 		switch {
 		case err != nil:
 			if p, err = rd.afterReplacement(ctx, p, s, err); err != nil {
@@ -45,6 +50,24 @@ func (rd *Reader) readHistory(ctx context.Context, p *fsm.Partition, offset int6
 		default:
 			offset = s.EndOffset
 		}
+	}
+}
+
+// resolveSealed returns the segment that holds offset, given the element s of the manifest that does. If the page cannot
+// be read, it returns s with the error.
+func (rd *Reader) resolveSealed(ctx context.Context, p *fsm.Partition, s *fsm.Segment, offset int64) (*fsm.Segment, error) {
+	if !s.Sealed() {
+		return s, nil
+	}
+	started := time.Now()
+	entry, err := rd.cfg.Pages.Find(ctx, p, offset)
+	switch {
+	case err == nil:
+		return entry, nil
+	case ctx.Err() != nil && time.Since(started) >= routing.StallTime:
+		return s, storeOutage(err)
+	default:
+		return s, err
 	}
 }
 
@@ -131,12 +154,12 @@ func lostError(s *fsm.Segment) *reason.Error {
 		s.BaseOffset, s.EndOffset-1, next).With("next_offset", next)
 }
 
-// afterReplacement interprets a failed read of segment s. A missing object is not corruption if the manifest has
-// changed since p was taken. If a merge or a repair has replaced the segment, afterReplacement returns the current
-// state of the partition, with which the caller retries. If records were deleted, it returns
-// routing.ErrBelowLocalLogStart.
+// afterReplacement interprets a failed read of s, which is a segment or a page reference. A missing object is not
+// corruption if the manifest has changed since p was taken. If the element of the manifest that covers s was replaced,
+// afterReplacement returns the current state of the partition, with which the caller retries. If records were deleted,
+// it returns routing.ErrBelowLocalLogStart.
 func (rd *Reader) afterReplacement(ctx context.Context, p *fsm.Partition, s *fsm.Segment, err error) (*fsm.Partition, error) {
-	if !errors.Is(err, object.ErrNotFound) {
+	if !errors.Is(err, object.ErrNotFound) && !page.Damaged(err) {
 		return nil, err
 	}
 	if err := rd.meta.Barrier(ctx); err != nil {
@@ -146,8 +169,15 @@ func (rd *Reader) afterReplacement(ctx context.Context, p *fsm.Partition, s *fsm
 	if !ok || current.LogStart != p.LogStart {
 		return nil, routing.ErrBelowLocalLogStart
 	}
-	if listed, ok := current.FindSegment(s.EndOffset - 1); ok && listed.Object != s.Object {
+	// A sealed segment always differs from the reference that covers it, so a comparison with s would retry forever. A
+	// reference keeps its page when a part of it is unsealed, but not its offsets.
+	old, _ := p.FindSegment(s.EndOffset - 1)
+	listed, ok := current.FindSegment(s.EndOffset - 1)
+	if ok && (listed.Object != old.Object || listed.BaseOffset != old.BaseOffset || listed.EndOffset != old.EndOffset) {
 		return current, nil
+	}
+	if s.Sealed() {
+		return nil, err // It names the page and its records.
 	}
 	e := reason.New(reason.CorruptData, "object %s is listed in the manifest but missing from the object store", s.Object).With("object", s.Object)
 	e.Cause = err

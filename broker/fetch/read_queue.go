@@ -7,8 +7,10 @@ import (
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -44,7 +46,28 @@ func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req
 	if req.Committed && hasTransactions(stored) {
 		res.Aborted, err = rd.abortedSet(ctx, &f, stored)
 	}
+	if req.UploadTimes && err == nil {
+		res.Sealed, err = rd.sealedSegments(ctx, f.manifest, f.Offset, stored.End)
+	}
 	return res, err
+}
+
+// sealedSegments returns the sealed segments that overlap the offsets in [from, to), except those of lost pages.
+func (rd *Reader) sealedSegments(ctx context.Context, p *fsm.Partition, from, to int64) (sealed []fsm.Segment, _ error) {
+	for from < to {
+		element, ok := p.FindSegment(from)
+		if !ok {
+			break
+		}
+		s, err := rd.resolveSealed(ctx, p, element, from)
+		if err != nil && !page.Damaged(err) { // A replica may still have the records of a lost page.
+			return nil, err
+		}
+		if from = s.EndOffset; s != element {
+			sealed = append(sealed, *s)
+		}
+	}
+	return sealed, nil
 }
 
 // RereadAcquired is like Reread, for batches that share.Trim has returned for the given ranges.

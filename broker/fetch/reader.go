@@ -5,6 +5,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 // Reader serves the reads of one node. It is safe for concurrent use.
@@ -27,6 +28,9 @@ func New(cfg Config) *Reader {
 		watermarks: cfg.Watermarks, tracer: cfg.Tracer, polls: routing.NewPolls(),
 	}
 }
+
+// Pages returns the cache that resolves the page references in the manifests of ReadTrusted.
+func (rd *Reader) Pages() *page.Cache { return rd.cfg.Pages }
 
 // EndPolls makes all current and future long polls and follow-mode streams return without waiting. It is idempotent.
 func (rd *Reader) EndPolls() { rd.polls.End() }

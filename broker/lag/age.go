@@ -57,8 +57,14 @@ func (a *age) seconds(offset, nowMs int64) (float64, bool) {
 // timestamp is missing or later than the record can have arrived. Then it is the time of the upload, or the current
 // time for a record that is not uploaded yet, so that the age of such a record grows too.
 func recordTime(p *fsm.Partition, offset, timestampMs, nowMs int64) int64 {
+	s, _ := p.FindSegment(offset)
+	return recordTimeIn(s, offset, timestampMs, nowMs)
+}
+
+// recordTimeIn is recordTime for a record in a segment or a page reference. s is nil if the record is not uploaded.
+func recordTimeIn(s *fsm.Segment, offset, timestampMs, nowMs int64) int64 {
 	latestMs, arrivedMs := nowMs, nowMs
-	if s, ok := p.FindSegment(offset); ok {
+	if s != nil {
 		if firstMs, lastMs := s.UploadTimes(); lastMs > 0 && lastMs < nowMs {
 			latestMs, arrivedMs = lastMs, interpolate(point{s.BaseOffset, firstMs}, point{s.EndOffset - 1, lastMs}, offset)
 		}
@@ -72,7 +78,7 @@ func recordTime(p *fsm.Partition, offset, timestampMs, nowMs int64) int64 {
 // estimateTime estimates the time of an uploaded record from the manifest, which has the highest timestamp of each
 // segment. It interpolates from read, the last record that was read, if that record is in the same segment. Otherwise
 // it assumes that the timestamps span as much time as the uploads of the segment. It does not use the previous
-// segment, which may have been written long before.
+// segment, which may have been written long before. A page reference counts as one segment.
 func estimateTime(p *fsm.Partition, offset int64, read point, nowMs int64) (int64, bool) {
 	s, ok := p.FindSegment(offset)
 	if !ok || s.SizeBytes == 0 || fsm.IsLost(s.Object) {

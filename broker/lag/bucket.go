@@ -91,8 +91,8 @@ func (m *Monitor) readTime(ctx context.Context, at place) (recordMs, gapEnd int6
 		return 0, 0
 	}
 	for offset, markers := at.offset, 0; offset < p.UploadedEnd; {
-		s, ok := p.FindSegment(offset)
-		if !ok {
+		s, err := m.cfg.Pages.Find(ctx, p, offset)
+		if s == nil || err != nil {
 			return 0, 0
 		}
 		if s.SizeBytes > 0 && !fsm.IsLost(s.Object) {
@@ -105,7 +105,7 @@ func (m *Monitor) readTime(ctx context.Context, at place) (recordMs, gapEnd int6
 				continue
 			}
 			if ms, found := firstTimestamp(data, offset); found {
-				return recordTime(p, offset, ms, time.Now().UnixMilli()), 0
+				return recordTimeIn(s, offset, ms, time.Now().UnixMilli()), 0
 			}
 			if len(data) > 0 {
 				return 0, 0 // batches that cannot be decoded are not a gap

@@ -10,6 +10,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 const (
@@ -32,7 +33,7 @@ type Coordinator interface {
 	Rebalances(name string) []group.Rebalance
 }
 
-// Config configures a Monitor. All fields except Segments are required.
+// Config configures a Monitor. All fields except Segments and Pages are required.
 type Config struct {
 	// View returns the latest metadata that this node has applied.
 	View func() *fsm.View
@@ -42,6 +43,8 @@ type Config struct {
 	Probe func(ctx context.Context, shard uint32, probes []Probe) ([]ProbeResult, error)
 	// Segments reads from the bucket. If it is nil, the times of records that are only in the bucket are estimated.
 	Segments Segments
+	// Pages resolves sealed history for the reads through Segments.
+	Pages *page.Cache
 }
 
 // Monitor follows the groups that this node coordinates. It is safe for concurrent use.

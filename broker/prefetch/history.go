@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/aborts"
 	"github.com/streamhouse/streamhouse/storage/cache"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -25,7 +26,7 @@ const (
 // Request is a read of one partition's uploaded records.
 type Request struct {
 	Partition *fsm.Partition
-	// Segment is the element of Partition.Segments that contains Offset.
+	// Segment contains Offset. Only Prepare accepts a page reference, which means that the page is being downloaded.
 	Segment  *fsm.Segment
 	Offset   int64
 	MaxBytes int
@@ -37,6 +38,7 @@ type Request struct {
 // History reads segments through a block cache. It is safe for concurrent use.
 type History struct {
 	cache    *cache.Cache
+	pages    *page.Cache
 	segments *segment.Reader
 
 	mu          sync.Mutex
@@ -46,9 +48,9 @@ type History struct {
 	arrivals    arrivals
 }
 
-// New returns a History that reads through c.
-func New(c *cache.Cache) *History {
-	return &History{cache: c, segments: segment.NewReader(c, indexCacheBytes), readers: make(map[uint64][]*reader)}
+// New returns a History that reads through c, and resolves sealed history through pages.
+func New(c *cache.Cache, pages *page.Cache) *History {
+	return &History{cache: c, pages: pages, segments: segment.NewReader(c, indexCacheBytes), readers: make(map[uint64][]*reader)}
 }
 
 // Read returns batches as segment.Reader.Read does for req.Segment, and prefetches the records that follow. If the
@@ -86,7 +88,10 @@ func (h *History) read(ctx context.Context, req Request) (result, error) {
 	}
 	parts, size := [][]byte{data}, len(data)
 	got.cost = costOf(got.cost)
-	for _, s := range segmentsFrom(p, got.next, req.End) {
+	for i, s := range h.segmentsFrom(p, s, req.End, maxSegments) {
+		if i == 0 {
+			continue
+		}
 		if s.SizeBytes > tinyBytes || size+int(s.SizeBytes) > req.MaxBytes || h.cache.State([]cache.Range{indexOf(s), dataOf(s)}) != cache.Loaded {
 			break
 		}
@@ -132,13 +137,17 @@ func (h *History) end(ctx context.Context, r *reader, req Request, got result) {
 	r.next, r.cost, r.seen = got.next, got.cost, time.Now()
 	r.unplanned += got.cost
 	h.recent.MoveToFront(r.element)
-	var ok bool
-	if req.Segment, ok = req.Partition.FindSegment(got.next); !ok || got.next >= req.End || fsm.IsLost(req.Segment.Object) {
-		h.removeLocked(r)
-		return
+	ok := got.next < req.End
+	if ok && got.next >= req.Segment.EndOffset {
+		req.Segment, ok = h.pages.Peek(req.Partition, got.next)
 	}
-	req.Offset = got.next
-	h.cache.Prefetch(ctx, h.planLocked(r, req, false))
+	switch {
+	case !ok || fsm.IsLost(req.Segment.Object):
+		h.removeLocked(r)
+	case !req.Segment.Sealed(): // Otherwise the next read moves the window, once the page has arrived.
+		req.Offset = got.next
+		h.cache.Prefetch(ctx, h.planLocked(r, req, false))
+	}
 }
 
 // minSkipBytes is the distance below which a scan is faster than a jump, which discards what was fetched ahead.
@@ -156,5 +165,5 @@ func (h *History) FindTime(ctx context.Context, partitionID uint64, s *fsm.Segme
 
 // Aborted returns the aborted ranges that the segments of p list for the offsets in [from, to); see aborts.Collect.
 func (h *History) Aborted(ctx context.Context, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error) {
-	return aborts.Collect(ctx, h.segments, p, from, to)
+	return aborts.Collect(ctx, h.segments, h.pages, p, from, to)
 }

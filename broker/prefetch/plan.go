@@ -2,7 +2,6 @@ package prefetch
 
 import (
 	"iter"
-	"sort"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/cache"
@@ -41,16 +40,32 @@ func indexOf(s *fsm.Segment) cache.Range {
 	return cache.Range{Object: s.Object, Offset: int64(s.IndexPosition), Length: int64(s.IndexBytes)}
 }
 
-// segmentsFrom yields and counts the segments with records from the one that contains offset up to end. It stops at
-// lost records.
-func segmentsFrom(p *fsm.Partition, offset, end int64) iter.Seq2[int, *fsm.Segment] {
+// segmentsFrom yields and counts the segments with records from first up to end, among at most limit segments. It stops
+// at lost records, and at a sealed segment whose entry is not cached. It starts to download that entry.
+func (h *History) segmentsFrom(p *fsm.Partition, first *fsm.Segment, end int64, limit int) iter.Seq2[int, *fsm.Segment] {
 	return func(yield func(int, *fsm.Segment) bool) {
-		first := sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > offset })
-		for i := range min(len(p.Segments)-first, maxSegments) {
-			s := &p.Segments[first+i]
-			if s.BaseOffset >= end || fsm.IsLost(s.Object) || s.SizeBytes > 0 && !yield(i, s) {
+		if first.SizeBytes > 0 && !yield(0, first) || first.EndOffset >= end {
+			return
+		}
+		i := 1
+		for s := range h.pages.Ahead(p, first.EndOffset) {
+			if i == limit || fsm.IsLost(s.Object) || s.SizeBytes > 0 && !yield(i, s) || s.EndOffset >= end {
 				return
 			}
+			i++
+		}
+	}
+}
+
+// loadEntries starts to download the sealed entries for the n bytes after a read's segment. They must be requested
+// before the window reaches them, or it would stop moving for a round trip at the end of each page.
+func (h *History) loadEntries(req Request, n int64) {
+	for i, s := range h.segmentsFrom(req.Partition, req.Segment, req.End, 2*maxSegments) {
+		if i > 0 {
+			n -= costOf(dataOf(s).Length)
+		}
+		if n <= 0 {
+			return
 		}
 	}
 }
@@ -86,6 +101,7 @@ func (h *History) planLocked(r *reader, req Request, arriving bool) (due []cache
 	if window < readBytes {
 		return nil // the reader is new, or the cache has no room for every reader's next read
 	}
+	h.loadEntries(req, 2*reach)
 	return h.ahead(r, req, reach-min(reach/2, 2*h.cache.RequestBytes()), false)
 }
 
@@ -106,7 +122,7 @@ func (h *History) locate(r *reader, req Request) {
 // In an object with many partitions, the claims of their readers then adjoin even if the windows are short.
 func (h *History) ahead(r *reader, req Request, n int64, roundUp bool) []cache.Range {
 	var ranges []cache.Range
-	for i, s := range segmentsFrom(req.Partition, req.Offset, max(req.End, req.Offset+1)) {
+	for i, s := range h.segmentsFrom(req.Partition, req.Segment, req.End, maxSegments) {
 		data := dataOf(s)
 		if i == 0 {
 			position := r.nextRead[0].Offset

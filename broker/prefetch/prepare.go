@@ -19,7 +19,8 @@ const (
 //
 // The caller should serve those reads first. They include the neighbors that a GET has brought along, so the memory
 // of the GET is free again before the client's rotation would have reached them. In each call, Prepare also escalates
-// one read that it has deferred for too long, which may make that read ready.
+// one read that it has deferred for too long, which may make that read ready. That includes the reads whose pages
+// have not arrived.
 func (h *History) Prepare(ctx context.Context, reqs []Request, maxBytes int) (ready []bool) {
 	h.decodeIndexes(ctx, reqs)
 	h.mu.Lock()
@@ -28,29 +29,37 @@ func (h *History) Prepare(ctx context.Context, reqs []Request, maxBytes int) (re
 	readers, due := make([]*reader, len(reqs)), make([][]cache.Range, len(reqs))
 	for i, req := range reqs { // claim everything before the first GET is planned
 		r, _ := h.observeLocked(req, now)
-		r.listedWith = len(reqs)
-		readers[i], due[i] = r, h.planLocked(r, req, false)
+		readers[i], r.listedWith = r, len(reqs)
+		if !req.Segment.Sealed() {
+			due[i] = h.planLocked(r, req, false)
+		}
 	}
 
 	ready = make([]bool, len(reqs))
 	states := make([]cache.State, len(reqs))
 	unfilled := int64(maxBytes) // the part of the response for which nothing is in memory or in flight
 	for i, r := range readers {
-		if states[i] = h.cache.State(r.nextRead); states[i] != cache.Missing {
+		if reqs[i].Segment.Sealed() {
+			states[i] = cache.Missing
+		} else if states[i] = h.cache.State(r.nextRead); states[i] != cache.Missing {
 			unfilled -= r.nextRead[0].Length
 		}
 	}
 	lookahead, escalated := lookaheadResponses*int64(maxBytes), false
 	for i, r := range readers {
-		switch size := r.nextRead[0].Length; {
-		case states[i] != cache.Missing:
+		var size int64
+		if !reqs[i].Segment.Sealed() {
+			size = r.nextRead[0].Length
+		}
+		switch {
+		case states[i] != cache.Missing || reqs[i].Segment.Sealed():
 		case unfilled > 0:
 			h.cache.Fetch(ctx, r.nextRead)
 			unfilled -= size
 		case lookahead > 0:
 			h.cache.Prefetch(ctx, r.nextRead)
 		}
-		lookahead -= r.nextRead[0].Length
+		lookahead -= size
 		switch {
 		case states[i] == cache.Loaded:
 			ready[i], r.deferral = true, deferral{}
@@ -91,7 +100,10 @@ func (h *History) decodeIndexes(ctx context.Context, reqs []Request) {
 	h.mu.Lock()
 	for _, req := range reqs {
 		r := find(h.readers[req.Partition.ID], req.Offset)
-		if r != nil && r.estimated && req.Offset > req.Segment.BaseOffset && h.cache.State([]cache.Range{indexOf(req.Segment)}) == cache.Loaded {
+		if r == nil || req.Segment.Sealed() {
+			continue
+		}
+		if r.estimated && req.Offset > req.Segment.BaseOffset && h.cache.State([]cache.Range{indexOf(req.Segment)}) == cache.Loaded {
 			arrived = append(arrived, req)
 			r.object = "" // plan again
 		}

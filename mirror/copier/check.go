@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/verify"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
@@ -196,7 +197,7 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 	defer cancel()
 	segments := segment.NewReader(object.RangeReader{Getter: s.cfg.Bucket}, checkBytes)
 	c := verify.Comparison{
-		Source: src, Target: own.target, FetchBytes: checkBytes,
+		Source: src, Target: own.target, FetchBytes: checkBytes, Pages: s.cfg.Pages,
 		Silent: func(e *source.SilenceError) verify.Reaction {
 			if own.confirms(e.End) {
 				return verify.Believe
@@ -205,7 +206,10 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 		},
 		Compacted: true, // Only compaction leaves offsets empty, and our copy of the topic's config may be outdated.
 		ReadCopy: func(ctx context.Context, offset int64) (verify.Stored, error) {
-			seg, _ := p.FindSegment(offset)
+			seg, err := s.cfg.Pages.Find(ctx, p, offset)
+			if err != nil {
+				return verify.Stored{}, err
+			}
 			data, err := segments.Read(ctx, seg.Ref(p.ID), offset, checkBytes)
 			return verify.Stored{Batches: data, Next: seg.EndOffset, Manifest: p}, err
 		},
@@ -233,8 +237,12 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 		end = min(start, p.DataEnd())
 		start = end - width
 	}
-	if start = max(start, floor, recentFrom(own.topic, p)); !removed || start >= p.DataEnd() {
+	if !removed {
 		return nil
+	}
+	recent, err := recentFrom(ctx, s.cfg.Pages, own.topic, p)
+	if start = max(start, floor, recent); err != nil || start >= p.DataEnd() {
+		return err
 	}
 	// A source that has lost these records looks the same once it has compacted those that took their offsets.
 	difference, err := c.FindLost(ctx, start, p.NextBase())
@@ -251,17 +259,39 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 
 // recentFrom returns the offset from which the records were copied so recently that the source should still have any tombstone
 // for them. It keeps a tombstone for delete.retention.ms after it has removed the record.
-func recentFrom(t *fsm.Topic, p *fsm.Partition) int64 {
+func recentFrom(ctx context.Context, pages *page.Cache, t *fsm.Topic, p *fsm.Partition) (int64, error) {
 	config, _ := t.CompactionConfig()
 	// A record is fetched before its upload, which may be delayed, so only half of that time is certain.
 	from, sinceMs := p.NextBase(), time.Now().UnixMilli()-config.DeleteRetentionMs/2
 	for i := len(p.Segments) - 1; i >= 0 && config.DeleteRetentionMs >= MinStaleLag.Milliseconds(); i-- {
-		if firstMs, _ := p.Segments[i].UploadTimes(); firstMs <= sinceMs {
+		s := &p.Segments[i]
+		firstMs, lastMs := s.UploadTimes()
+		if firstMs > sinceMs {
+			from = s.BaseOffset
+			continue
+		}
+		if s.Sealed() && lastMs > sinceMs {
+			return endOfOlder(ctx, pages, p, s, sinceMs)
+		}
+		break
+	}
+	return from, nil
+}
+
+// endOfOlder returns the end of the last segment of a page reference that has a record from an upload up to sinceMs.
+func endOfOlder(ctx context.Context, pages *page.Cache, p *fsm.Partition, ref *fsm.Segment, sinceMs int64) (end int64, _ error) {
+	for s, err := range pages.Scan(ctx, p, ref.BaseOffset, nil) {
+		if err != nil {
+			return 0, err
+		}
+		if firstMs, _ := s.UploadTimes(); firstMs <= sinceMs {
+			end = s.EndOffset
+		}
+		if s.EndOffset >= ref.EndOffset {
 			break
 		}
-		from = p.Segments[i].BaseOffset
 	}
-	return from
+	return end, nil
 }
 
 // readableFrom returns the offset from which the bucket has all of a partition's segments.

@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 const (
@@ -51,6 +52,8 @@ type Config struct {
 	Metadata Metadata
 	Bucket   Bucket
 	Sources  *source.Pool
+	// Pages resolves the sealed history of a copy.
+	Pages *page.Cache
 	// LedShards returns the numbers of the shards that this node leads.
 	LedShards func() []uint32
 	// Connections returns how many uploads the object store currently allows a stream, which is at least 1. It must be

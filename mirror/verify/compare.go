@@ -9,6 +9,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/source"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -33,6 +34,8 @@ type Comparison struct {
 	FetchBytes int
 	// ReadCopy reads the copy at offset, or at its log start offset if that is higher.
 	ReadCopy func(ctx context.Context, offset int64) (Stored, error)
+	// Pages resolves the page references in the manifests that ReadCopy returns.
+	Pages *page.Cache
 	// Compacted means that either side may have removed records.
 	Compacted bool
 	// CheckKeys requires a later record with the key of each record that one side has removed.
@@ -113,7 +116,7 @@ func (r *run) compareAll(ctx context.Context) error {
 		var err error
 		switch {
 		case min(r.theirs.end, r.ours.end) > r.Next:
-			r.compareBelow(min(r.theirs.end, r.ours.end, r.end))
+			err = r.compareBelow(ctx, min(r.theirs.end, r.ours.end, r.end))
 		case r.Next > r.start && r.Enough != nil && r.Enough(r.fetchedBytes):
 			return nil
 		case r.theirs.end <= r.Next:
@@ -139,14 +142,26 @@ func (r *run) skipTo(logStart int64) {
 }
 
 // compareBelow compares the offsets below end, which both sides have read.
-func (r *run) compareBelow(end int64) {
+func (r *run) compareBelow(ctx context.Context, end int64) error {
 	for {
 		if r.Next = min(r.ours.seek(r.Next), r.theirs.seek(r.Next), end); r.Next == end {
-			return
+			return nil
 		}
-		if difference := r.compare(r.ours.at(r.Next), r.theirs.at(r.Next)); difference != "" {
+		ours, theirs := r.ours.at(r.Next), r.theirs.at(r.Next)
+		if ours.kind == absent && theirs.kind == committed {
+			removed, err := r.copyMayHaveRemoved(ctx, theirs.Offset)
+			if err != nil {
+				return err
+			}
+			if removed {
+				r.noteRemoved(&theirs.Record, true)
+				r.Next++
+				continue
+			}
+		}
+		if difference := r.compare(ours, theirs); difference != "" {
 			r.Difference = fmt.Sprintf("at offset %d, %s", r.Next, difference)
-			return
+			return nil
 		}
 		r.Next++
 	}
@@ -167,17 +182,20 @@ func (r *run) compare(ours, theirs entry) string {
 		}
 	case ours.kind == committed && theirs.kind == absent && r.Compacted:
 		r.noteRemoved(&ours.Record, false)
-	case ours.kind == absent && theirs.kind == committed && r.copyMayHaveRemoved(theirs.Offset):
-		r.noteRemoved(&theirs.Record, true)
 	case ours.kind == committed || theirs.kind == committed || ours.kind == marker && theirs.kind == aborted:
 		return fmt.Sprintf("the source has %s, but the copy has %s", theirs.kind, ours.kind)
 	}
 	return ""
 }
 
-func (r *run) copyMayHaveRemoved(offset int64) bool {
-	s, ok := r.manifest.FindSegment(offset)
-	return ok && s.Merged() && (r.Compacted || offset < r.manifest.CompactedEnd)
+// copyMayHaveRemoved reports whether compaction can explain that the copy lacks a record. A page reference cannot tell,
+// because it always counts as merged.
+func (r *run) copyMayHaveRemoved(ctx context.Context, offset int64) (bool, error) {
+	if !r.Compacted && offset >= r.manifest.CompactedEnd {
+		return false, nil
+	}
+	s, err := r.Pages.Find(ctx, r.manifest, offset)
+	return s != nil && s.Merged(), err
 }
 
 func (r *run) noteRemoved(rec *record.Record, byCopy bool) {

@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 const (
@@ -31,6 +32,8 @@ const (
 type Reader interface {
 	// ReadTrusted behaves like fetch.Reader.ReadTrusted.
 	ReadTrusted(ctx context.Context, ref locate.PartitionRef, offset, end int64, maxBytes int) (fetch.ReadResult, *fsm.Partition, error)
+	// Pages behaves like fetch.Reader.Pages.
+	Pages() *page.Cache
 }
 
 // Partition validates and serves one request of VerifyMirror. It checks no permission. The request waits for a slow
@@ -60,6 +63,7 @@ func Partition(
 	start, confirmed := max(req.GetOffset(), ref.Partition.LogStart), ref.Topic.Mirror.GetSkipTo()[req.GetPartition()]
 	c := Comparison{
 		Source: src, Target: target, FetchBytes: readBytes, Compacted: ref.Topic.EffectiveConfig().Compacted, CheckKeys: true,
+		Pages:  rd.Pages(),
 		Enough: func(fetchedBytes int) bool { return fetchedBytes >= requestBytes || time.Since(started) >= requestTime },
 		Silent: func(e *source.SilenceError) Reaction {
 			if e.End == confirmed && time.Since(started) >= confirmedWait {

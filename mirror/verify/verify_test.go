@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -49,6 +50,8 @@ func newPair() *pair {
 	p.theirs.Finish(7, 6, false)
 	return p
 }
+
+func (*pair) Pages() *page.Cache { return nil }
 
 // ReadTrusted returns one batch at a time.
 func (p *pair) ReadTrusted(_ context.Context, ref locate.PartitionRef, offset, _ int64, _ int) (fetch.ReadResult, *fsm.Partition, error) {

@@ -34,7 +34,7 @@ func (c *compactor) removeAborted(ctx context.Context, indexes aborts.Indexes, r
 	later := sort.Search(len(c.Segments), func(i int) bool { return c.Segments[i].EndOffset > c.end })
 	p := *c.Partition
 	p.Segments = slices.Concat(c.segments, c.Segments[later:])
-	ranges, complete, err := aborts.Collect(ctx, indexes, &p, base, end)
+	ranges, complete, err := aborts.Collect(ctx, indexes, nil, &p, base, end) // A compacted partition has no page references.
 	if unknown, ok := errors.AsType[*aborts.UnknownError](err); ok {
 		c.undecided, err = record.NewAbortedSet(unknown.Parts), nil
 	}

@@ -20,6 +20,8 @@ type admission struct {
 	// inherited has the offsets that an earlier generation has settled.
 	inherited offsetset.Set
 	manifest  *fsm.Partition
+	// sealed has the sealed segments of the read that is being scanned.
+	sealed []fsm.Segment
 	// compactedFrom is the offset from which a missing record counts as dropped by compaction.
 	compactedFrom int64
 	// capacity is how many more records may be admitted. The admission also ends with the batch in which it has found
@@ -106,6 +108,7 @@ func (a *admission) records() *metav1.ShareRecords {
 
 // scan admits records from a read that starts at or before from.
 func (a *admission) scan(r *reading) {
+	a.sealed = r.sealed
 	for _, b := range r.batchesFrom(a.from) {
 		if b.visible && a.due >= max(a.wanted, 1) {
 			return
@@ -219,13 +222,20 @@ func (a *admission) schedule(r *record.Record, s status, redriven bool) (_ statu
 
 // retainedSinceMs returns the time from which retention counts for a record.
 func (a *admission) retainedSinceMs(offset int64) int64 {
-	if a.manifest != nil {
-		if s, ok := a.manifest.FindSegment(offset); ok {
-			_, uploadedMs := s.UploadTimes()
-			return min(uploadedMs, a.nowMs)
-		}
+	s, ok := (&fsm.Partition{Segments: a.sealed}).FindSegment(offset)
+	if !ok && a.manifest != nil {
+		s, ok = a.manifest.FindSegment(offset)
 	}
-	return a.nowMs
+	if !ok {
+		return a.nowMs
+	}
+	firstMs, lastMs := s.UploadTimes()
+	if s.Sealed() {
+		// Retention deletes the segments of a page one by one. With a later time, it could delete an admitted record
+		// before that is due.
+		return min(firstMs, a.nowMs)
+	}
+	return min(lastMs, a.nowMs)
 }
 
 // add admits as many of some consecutive records as it may, and reports whether those were all.

@@ -3,6 +3,7 @@ package share
 import (
 	"context"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -30,6 +31,8 @@ type ReadRequest struct {
 	Committed bool
 	// Sequential is set if the following batches will be read next, so that prefetching them pays off.
 	Sequential bool
+	// UploadTimes asks for ReadResult.Sealed.
+	UploadTimes bool
 	// Buffers may receive the batches, unless it is nil.
 	Buffers *buffers.Lease
 }
@@ -44,6 +47,9 @@ type ReadResult struct {
 	Next int64
 	// Lost is set instead of Batches if a recovery could not restore those offsets.
 	Lost bool
+	// Sealed has the sealed segments that hold the batches, because the manifest lacks their upload times. It omits those
+	// whose page is lost.
+	Sealed []fsm.Segment
 }
 
 // Letter identifies a record that has failed permanently.

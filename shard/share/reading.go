@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -17,6 +18,7 @@ type reading struct {
 	batches        []batch
 	bytes, records int
 	lost           bool
+	sealed         []fsm.Segment
 }
 
 // batch is a stored batch as a group sees it.
@@ -29,7 +31,8 @@ type batch struct {
 }
 
 func (q *queue) newReadingLocked(offset int64) *reading {
-	return &reading{ReadRequest: ReadRequest{PartitionID: q.key.PartitionID, Offset: offset, Committed: q.config.ReadCommitted}, end: q.end}
+	req := ReadRequest{PartitionID: q.key.PartitionID, Offset: offset, Committed: q.config.ReadCommitted, UploadTimes: q.config.Delay}
+	return &reading{ReadRequest: req, end: q.end}
 }
 
 func (r *reading) run(ctx context.Context, node Node) error {
@@ -40,7 +43,7 @@ func (r *reading) run(ctx context.Context, node Node) error {
 	if err != nil {
 		return err
 	}
-	r.batches, r.lost = make([]batch, 0, len(res.Batches)), res.Lost
+	r.batches, r.lost, r.sealed = make([]batch, 0, len(res.Batches)), res.Lost, res.Sealed
 	for _, b := range res.Batches {
 		if res.Next = max(res.Next, b.NextOffset()); b.NextOffset() > r.Offset && b.BaseOffset() < r.end {
 			r.batches = append(r.batches, batch{Batch: b, visible: !b.Control() && (!r.Committed || !res.Aborted.Covers(b))})

@@ -9,10 +9,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sort"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -38,9 +38,12 @@ func (e *UnknownError) Error() string {
 // Collect returns the aborted ranges that the segments of p list for the offsets in [from, to), without duplicates and
 // sorted by first offset. complete is false if no segment is stable up to to, so that the shard may know further ranges.
 //
-// It reads only the indexes that list such a range, and fails if one of them is unreadable. If a part was open before a lost
-// segment and no later one lists it as aborted, the error is an *UnknownError. The other results are then still valid.
-func Collect(ctx context.Context, indexes Indexes, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error) {
+// It reads only the indexes and pages that list such a range, and fails if one of them is unreadable. If a part was open
+// before a lost segment and no later one lists it as aborted, the error is an *UnknownError. The other results are then
+// still valid.
+func Collect(
+	ctx context.Context, indexes Indexes, pages *page.Cache, p *fsm.Partition, from, to int64,
+) (ranges []record.AbortedRange, complete bool, err error) {
 	if from >= to {
 		return nil, true, nil
 	}
@@ -53,23 +56,25 @@ func Collect(ctx context.Context, indexes Indexes, p *fsm.Partition, from, to in
 		}
 		return dst
 	}
-	first := sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > from })
-	for i := first; i < len(p.Segments) && !complete; i++ {
-		s := &p.Segments[i]
-		if len(unknown) > 0 && fsm.IsLost(s.Object) && i+1 < len(p.Segments) {
-			continue // the parts may have stayed open beyond the gap
-		}
-		complete = s.StableEnd() >= to
-		beforeGap := !complete && s.Transactions.HasOpen && i+1 < len(p.Segments) && fsm.IsLost(p.Segments[i+1].Object)
-		if !beforeGap && !s.ListsAbortedBelow(to) {
-			continue
-		}
-		lists, err := ListsOf(ctx, indexes, p.ID, s)
+	matters := func(s *fsm.Segment) bool { return s.ListsAbortedBelow(to) || openBeforeGap(p, s, to) }
+	for s, err := range pages.Scan(ctx, p, from, matters) {
 		if err != nil {
 			return nil, false, err
 		}
-		if ranges = overlapping(ranges, lists.Aborted); beforeGap {
-			unknown = overlapping(unknown, rangesUntil(lists.Open, s.EndOffset))
+		if len(unknown) > 0 && fsm.IsLost(s.Object) && p.SegmentIndex(s.EndOffset) < len(p.Segments) {
+			continue // the parts may have stayed open beyond the gap
+		}
+		if matters(s) {
+			lists, err := ListsOf(ctx, indexes, p.ID, s)
+			if err != nil {
+				return nil, false, err
+			}
+			if ranges = overlapping(ranges, lists.Aborted); openBeforeGap(p, s, to) {
+				unknown = overlapping(unknown, rangesUntil(lists.Open, s.EndOffset))
+			}
+		}
+		if complete = s.StableEnd() >= to; complete {
+			break
 		}
 	}
 	ranges = segment.UniteRanges(ranges)
@@ -80,6 +85,15 @@ func Collect(ctx context.Context, indexes Indexes, p *fsm.Partition, from, to in
 		return ranges, complete, &UnknownError{segment.UniteRanges(unknown)}
 	}
 	return ranges, complete, nil
+}
+
+// openBeforeGap reports whether a lost segment follows s, and a part below offset to was open at the end of s.
+func openBeforeGap(p *fsm.Partition, s *fsm.Segment, to int64) bool {
+	if !s.Transactions.HasOpen || s.StableEnd() >= to {
+		return false
+	}
+	next := p.SegmentIndex(s.EndOffset)
+	return next < len(p.Segments) && fsm.IsLost(p.Segments[next].Object)
 }
 
 // ListsOf returns the lists of a segment, in which the parts that a recovery has abandoned are aborted ranges. The caller must

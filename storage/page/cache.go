@@ -95,6 +95,20 @@ func (c *Cache) Find(ctx context.Context, p *fsm.Partition, offset int64) (*fsm.
 	return new(entries[0].Segment), nil // The copy does not keep a whole page in memory.
 }
 
+// Peek is like fsm.Partition.FindSegment, but resolves a page reference if the entry is cached. Otherwise it returns the
+// reference, and starts to download the page.
+func (c *Cache) Peek(p *fsm.Partition, offset int64) (*fsm.Segment, bool) {
+	s, ok := p.FindSegment(offset)
+	if !ok || !s.Sealed() {
+		return s, ok
+	}
+	if entries := c.cached(s, offset); len(entries) > 0 && entries[0].BaseOffset <= offset {
+		return &entries[0].Segment, true
+	}
+	c.start(p.ID, s.Object, offset)
+	return s, true
+}
+
 // Scan iterates over a partition's segments, from the first one that ends after offset. It resolves a page reference if
 // resolve is nil or returns true, and yields the reference itself otherwise. If a page cannot be read, Scan yields its
 // reference with the error, and stops.
