@@ -640,7 +640,9 @@ type NodeReport struct {
 	// healthy.
 	Busy string `protobuf:"bytes,16,opt,name=busy,proto3" json:"busy,omitempty"`
 	// The topic with the most traffic on a busy node. It is empty if there is none, or if the caller may not describe it.
-	BusiestTopic  string `protobuf:"bytes,17,opt,name=busiest_topic,json=busiestTopic,proto3" json:"busiest_topic,omitempty"`
+	BusiestTopic string `protobuf:"bytes,17,opt,name=busiest_topic,json=busiestTopic,proto3" json:"busiest_topic,omitempty"`
+	// The node's part in keeping a long history. Nodes before feature level 19 do not set it, nor does a node that is starting.
+	History       *HistoryReport `protobuf:"bytes,18,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -794,6 +796,95 @@ func (x *NodeReport) GetBusiestTopic() string {
 	return ""
 }
 
+func (x *NodeReport) GetHistory() *HistoryReport {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// HistoryReport describes a node's metadata backups, and its scrubber's pass over the sealed segments.
+type HistoryReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The size of the last metadata backup that the node wrote as the current leader of the metadata group, or 0 if there is
+	// none.
+	BackupBytes int64 `protobuf:"varint,1,opt,name=backup_bytes,json=backupBytes,proto3" json:"backup_bytes,omitempty"`
+	// True if --scrub-bytes-per-second is 0.
+	ScrubDisabled bool `protobuf:"varint,2,opt,name=scrub_disabled,json=scrubDisabled,proto3" json:"scrub_disabled,omitempty"`
+	// The sealed segments of the partitions that the node leads, and how many of them the current pass has checked.
+	SealedSegments   int64 `protobuf:"varint,3,opt,name=sealed_segments,json=sealedSegments,proto3" json:"sealed_segments,omitempty"`
+	ScrubbedSegments int64 `protobuf:"varint,4,opt,name=scrubbed_segments,json=scrubbedSegments,proto3" json:"scrubbed_segments,omitempty"`
+	// When the last full pass ended, in milliseconds since the Unix epoch, or 0 if none has.
+	ScrubbedMs    int64 `protobuf:"varint,5,opt,name=scrubbed_ms,json=scrubbedMs,proto3" json:"scrubbed_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryReport) Reset() {
+	*x = HistoryReport{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryReport) ProtoMessage() {}
+
+func (x *HistoryReport) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryReport.ProtoReflect.Descriptor instead.
+func (*HistoryReport) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *HistoryReport) GetBackupBytes() int64 {
+	if x != nil {
+		return x.BackupBytes
+	}
+	return 0
+}
+
+func (x *HistoryReport) GetScrubDisabled() bool {
+	if x != nil {
+		return x.ScrubDisabled
+	}
+	return false
+}
+
+func (x *HistoryReport) GetSealedSegments() int64 {
+	if x != nil {
+		return x.SealedSegments
+	}
+	return 0
+}
+
+func (x *HistoryReport) GetScrubbedSegments() int64 {
+	if x != nil {
+		return x.ScrubbedSegments
+	}
+	return 0
+}
+
+func (x *HistoryReport) GetScrubbedMs() int64 {
+	if x != nil {
+		return x.ScrubbedMs
+	}
+	return 0
+}
+
 // LinkFault is a fault in one kind of traffic between the reporting node and another node.
 type LinkFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -810,7 +901,7 @@ type LinkFault struct {
 
 func (x *LinkFault) Reset() {
 	*x = LinkFault{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -822,7 +913,7 @@ func (x *LinkFault) String() string {
 func (*LinkFault) ProtoMessage() {}
 
 func (x *LinkFault) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -835,7 +926,7 @@ func (x *LinkFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkFault.ProtoReflect.Descriptor instead.
 func (*LinkFault) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LinkFault) GetNodeId() string {
@@ -873,7 +964,7 @@ type ShardLimit struct {
 
 func (x *ShardLimit) Reset() {
 	*x = ShardLimit{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +976,7 @@ func (x *ShardLimit) String() string {
 func (*ShardLimit) ProtoMessage() {}
 
 func (x *ShardLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +989,7 @@ func (x *ShardLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLimit.ProtoReflect.Descriptor instead.
 func (*ShardLimit) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ShardLimit) GetShard() uint32 {
@@ -947,7 +1038,7 @@ type MergeReport struct {
 
 func (x *MergeReport) Reset() {
 	*x = MergeReport{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1050,7 @@ func (x *MergeReport) String() string {
 func (*MergeReport) ProtoMessage() {}
 
 func (x *MergeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1063,7 @@ func (x *MergeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeReport.ProtoReflect.Descriptor instead.
 func (*MergeReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MergeReport) GetDisabled() bool {
@@ -1018,7 +1109,7 @@ type MergeFailure struct {
 
 func (x *MergeFailure) Reset() {
 	*x = MergeFailure{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1121,7 @@ func (x *MergeFailure) String() string {
 func (*MergeFailure) ProtoMessage() {}
 
 func (x *MergeFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1134,7 @@ func (x *MergeFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeFailure.ProtoReflect.Descriptor instead.
 func (*MergeFailure) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MergeFailure) GetShard() uint32 {
@@ -1099,7 +1190,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1202,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1215,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShardStatus) GetShard() uint32 {
@@ -1205,7 +1296,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1308,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1321,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicaStatus) GetReplicaId() string {
@@ -1272,7 +1363,7 @@ type ListClusterEventsRequest struct {
 
 func (x *ListClusterEventsRequest) Reset() {
 	*x = ListClusterEventsRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1375,7 @@ func (x *ListClusterEventsRequest) String() string {
 func (*ListClusterEventsRequest) ProtoMessage() {}
 
 func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1388,7 @@ func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListClusterEventsRequest) GetLimit() int32 {
@@ -1320,7 +1411,7 @@ type ListClusterEventsResponse struct {
 
 func (x *ListClusterEventsResponse) Reset() {
 	*x = ListClusterEventsResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1423,7 @@ func (x *ListClusterEventsResponse) String() string {
 func (*ListClusterEventsResponse) ProtoMessage() {}
 
 func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1436,7 @@ func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListClusterEventsResponse) GetEvents() []*ClusterEvent {
@@ -1383,7 +1474,7 @@ type ClusterEvent struct {
 
 func (x *ClusterEvent) Reset() {
 	*x = ClusterEvent{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1486,7 @@ func (x *ClusterEvent) String() string {
 func (*ClusterEvent) ProtoMessage() {}
 
 func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1499,7 @@ func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterEvent.ProtoReflect.Descriptor instead.
 func (*ClusterEvent) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterEvent) GetTimeMs() int64 {
@@ -1469,7 +1560,7 @@ type GetClusterStorageRequest struct {
 
 func (x *GetClusterStorageRequest) Reset() {
 	*x = GetClusterStorageRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1572,7 @@ func (x *GetClusterStorageRequest) String() string {
 func (*GetClusterStorageRequest) ProtoMessage() {}
 
 func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1585,7 @@ func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 // GetClusterStorageResponse describes the records in the object store. The responding node computes it from its metadata
@@ -1511,23 +1602,26 @@ type GetClusterStorageResponse struct {
 	// The shards, sorted by number.
 	Shards []*ShardStorage `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`
 	// The number of objects that hold no live records, and only await their deletion. The shards do not count them.
-	// While a deletion is overdue, this includes the objects that were marked later and are already deleted.
+	// While a deletion is overdue, this includes the objects that were marked later and are already deleted. The objects
+	// of the release queue are estimated.
 	ReleasedObjects int64 `protobuf:"varint,5,opt,name=released_objects,json=releasedObjects,proto3" json:"released_objects,omitempty"`
-	// When the oldest of those objects was marked for deletion, or 0 if none is marked.
+	// When the oldest of those objects was marked for deletion or joined the release queue, or 0 if there is none.
 	OldestMarkedMs int64 `protobuf:"varint,6,opt,name=oldest_marked_ms,json=oldestMarkedMs,proto3" json:"oldest_marked_ms,omitempty"`
 	// The value of --object-grace: how long a marked object stays in the bucket, in milliseconds.
 	ObjectGraceMs int64 `protobuf:"varint,7,opt,name=object_grace_ms,json=objectGraceMs,proto3" json:"object_grace_ms,omitempty"`
 	// The value of --purge-within in milliseconds.
 	PurgeWithinMs int64 `protobuf:"varint,8,opt,name=purge_within_ms,json=purgeWithinMs,proto3" json:"purge_within_ms,omitempty"`
 	// The topics whose compaction is held, sorted by name. Topics that the caller may not describe are omitted.
-	HeldTopics    []string `protobuf:"bytes,9,rep,name=held_topics,json=heldTopics,proto3" json:"held_topics,omitempty"`
+	HeldTopics []string `protobuf:"bytes,9,rep,name=held_topics,json=heldTopics,proto3" json:"held_topics,omitempty"`
+	// The state of the manifest and its pages. Nodes before feature level 19 do not set it.
+	History       *HistoryStatus `protobuf:"bytes,10,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterStorageResponse) Reset() {
 	*x = GetClusterStorageResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1633,7 @@ func (x *GetClusterStorageResponse) String() string {
 func (*GetClusterStorageResponse) ProtoMessage() {}
 
 func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1646,7 @@ func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetClusterStorageResponse) GetTimeMs() int64 {
@@ -1618,6 +1712,277 @@ func (x *GetClusterStorageResponse) GetHeldTopics() []string {
 	return nil
 }
 
+func (x *GetClusterStorageResponse) GetHistory() *HistoryStatus {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// HistoryStatus describes which part of the manifest is in memory and which is sealed into pages, and how much of the
+// history has been checked. Times are in milliseconds since the Unix epoch.
+type HistoryStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The entries that every node holds in memory: the segments that are not sealed, and the page references.
+	EntriesInMemory int64 `protobuf:"varint,1,opt,name=entries_in_memory,json=entriesInMemory,proto3" json:"entries_in_memory,omitempty"`
+	// The retained segments whose entries are in pages.
+	SealedSegments int64 `protobuf:"varint,2,opt,name=sealed_segments,json=sealedSegments,proto3" json:"sealed_segments,omitempty"`
+	// The page references, including those in the release queue.
+	PageReferences int64 `protobuf:"varint,3,opt,name=page_references,json=pageReferences,proto3" json:"page_references,omitempty"`
+	// The size of the pages that they refer to. The bucket holds two copies of each.
+	PageBytes int64 `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	// The sealed segments whose records were deleted, and that wait in the release queue.
+	QueuedSegments int64 `protobuf:"varint,5,opt,name=queued_segments,json=queuedSegments,proto3" json:"queued_segments,omitempty"`
+	// A human-readable reason why nothing is sealed, or empty if no obstacle is known.
+	Obstacle string `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// The size of the last metadata backup. It is absent if the leader of the metadata group did not report one.
+	BackupBytes *int64 `protobuf:"varint,7,opt,name=backup_bytes,json=backupBytes,proto3,oneof" json:"backup_bytes,omitempty"`
+	// The generation of new objects, and the number of generations that are not swept. Both are 0 below feature level 19.
+	NewestGeneration   uint32 `protobuf:"varint,8,opt,name=newest_generation,json=newestGeneration,proto3" json:"newest_generation,omitempty"`
+	UnsweptGenerations uint32 `protobuf:"varint,9,opt,name=unswept_generations,json=unsweptGenerations,proto3" json:"unswept_generations,omitempty"`
+	// The share of the swept generations that the audit's current pass has covered, from 0 to 1. It is 1 between two passes,
+	// and 0 before the first.
+	AuditRatio float64 `protobuf:"fixed64,10,opt,name=audit_ratio,json=auditRatio,proto3" json:"audit_ratio,omitempty"`
+	// When the audit last finished a pass, or 0 if it never has.
+	AuditedMs int64 `protobuf:"varint,11,opt,name=audited_ms,json=auditedMs,proto3" json:"audited_ms,omitempty"`
+	// True if the cluster is so small that each pass of the audit is a single listing.
+	ListedWhole bool `protobuf:"varint,12,opt,name=listed_whole,json=listedWhole,proto3" json:"listed_whole,omitempty"`
+	// The sealed segments that the scrubbers' current passes have checked. It is absent if a leader of sealed segments did
+	// not report.
+	ScrubbedSegments *int64 `protobuf:"varint,13,opt,name=scrubbed_segments,json=scrubbedSegments,proto3,oneof" json:"scrubbed_segments,omitempty"`
+	// The time by which every leader of sealed segments had finished a pass, or 0 if one has not or did not report. If they
+	// finished at different times, it is the earliest.
+	ScrubbedMs int64 `protobuf:"varint,14,opt,name=scrubbed_ms,json=scrubbedMs,proto3" json:"scrubbed_ms,omitempty"`
+	// A human-readable reason why scrubbed_segments is absent or cannot reach sealed_segments, or empty if there is none.
+	ScrubObstacle string `protobuf:"bytes,15,opt,name=scrub_obstacle,json=scrubObstacle,proto3" json:"scrub_obstacle,omitempty"`
+	// The compacted topics that have sealed segments, sorted by name. Topics that the caller may not describe are omitted.
+	CompactedTopics []*SealedCompactedTopic `protobuf:"bytes,16,rep,name=compacted_topics,json=compactedTopics,proto3" json:"compacted_topics,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *HistoryStatus) Reset() {
+	*x = HistoryStatus{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryStatus) ProtoMessage() {}
+
+func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
+func (*HistoryStatus) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *HistoryStatus) GetEntriesInMemory() int64 {
+	if x != nil {
+		return x.EntriesInMemory
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetSealedSegments() int64 {
+	if x != nil {
+		return x.SealedSegments
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetPageReferences() int64 {
+	if x != nil {
+		return x.PageReferences
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetPageBytes() int64 {
+	if x != nil {
+		return x.PageBytes
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetQueuedSegments() int64 {
+	if x != nil {
+		return x.QueuedSegments
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *HistoryStatus) GetBackupBytes() int64 {
+	if x != nil && x.BackupBytes != nil {
+		return *x.BackupBytes
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetNewestGeneration() uint32 {
+	if x != nil {
+		return x.NewestGeneration
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetUnsweptGenerations() uint32 {
+	if x != nil {
+		return x.UnsweptGenerations
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetAuditRatio() float64 {
+	if x != nil {
+		return x.AuditRatio
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetAuditedMs() int64 {
+	if x != nil {
+		return x.AuditedMs
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetListedWhole() bool {
+	if x != nil {
+		return x.ListedWhole
+	}
+	return false
+}
+
+func (x *HistoryStatus) GetScrubbedSegments() int64 {
+	if x != nil && x.ScrubbedSegments != nil {
+		return *x.ScrubbedSegments
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetScrubbedMs() int64 {
+	if x != nil {
+		return x.ScrubbedMs
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetScrubObstacle() string {
+	if x != nil {
+		return x.ScrubObstacle
+	}
+	return ""
+}
+
+func (x *HistoryStatus) GetCompactedTopics() []*SealedCompactedTopic {
+	if x != nil {
+		return x.CompactedTopics
+	}
+	return nil
+}
+
+// SealedCompactedTopic is a topic that became compacted after it was sealed. Its compaction waits until it is unsealed.
+type SealedCompactedTopic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// "unsealing", or "too_large" if the topic has too many segments to unseal.
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// All segments of the topic, and those among them that are sealed.
+	Segments       int64 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"`
+	SealedSegments int64 `protobuf:"varint,4,opt,name=sealed_segments,json=sealedSegments,proto3" json:"sealed_segments,omitempty"`
+	// A human-readable explanation of what the compaction waits for, and of what to do.
+	Explanation   string `protobuf:"bytes,5,opt,name=explanation,proto3" json:"explanation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealedCompactedTopic) Reset() {
+	*x = SealedCompactedTopic{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealedCompactedTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealedCompactedTopic) ProtoMessage() {}
+
+func (x *SealedCompactedTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealedCompactedTopic.ProtoReflect.Descriptor instead.
+func (*SealedCompactedTopic) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SealedCompactedTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SealedCompactedTopic) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *SealedCompactedTopic) GetSegments() int64 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *SealedCompactedTopic) GetSealedSegments() int64 {
+	if x != nil {
+		return x.SealedSegments
+	}
+	return 0
+}
+
+func (x *SealedCompactedTopic) GetExplanation() string {
+	if x != nil {
+		return x.Explanation
+	}
+	return ""
+}
+
 // ShardStorage describes the objects that hold a shard's live records.
 type ShardStorage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1644,7 +2009,7 @@ type ShardStorage struct {
 
 func (x *ShardStorage) Reset() {
 	*x = ShardStorage{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +2021,7 @@ func (x *ShardStorage) String() string {
 func (*ShardStorage) ProtoMessage() {}
 
 func (x *ShardStorage) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +2034,7 @@ func (x *ShardStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStorage.ProtoReflect.Descriptor instead.
 func (*ShardStorage) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ShardStorage) GetShard() uint32 {
@@ -1758,7 +2123,7 @@ type DueWork struct {
 
 func (x *DueWork) Reset() {
 	*x = DueWork{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +2135,7 @@ func (x *DueWork) String() string {
 func (*DueWork) ProtoMessage() {}
 
 func (x *DueWork) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +2148,7 @@ func (x *DueWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueWork.ProtoReflect.Descriptor instead.
 func (*DueWork) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DueWork) GetReason() string {
@@ -1817,7 +2182,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1829,7 +2194,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1842,7 +2207,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DrainNodeRequest) GetNodeId() string {
@@ -1861,7 +2226,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +2238,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +2251,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 // UndrainNodeRequest names the node to make active again.
@@ -1899,7 +2264,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2276,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2289,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() string {
@@ -1943,7 +2308,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2320,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2333,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 // CordonNodeRequest names the node to keep leaders off.
@@ -1981,7 +2346,7 @@ type CordonNodeRequest struct {
 
 func (x *CordonNodeRequest) Reset() {
 	*x = CordonNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2358,7 @@ func (x *CordonNodeRequest) String() string {
 func (*CordonNodeRequest) ProtoMessage() {}
 
 func (x *CordonNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2371,7 @@ func (x *CordonNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonNodeRequest.ProtoReflect.Descriptor instead.
 func (*CordonNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CordonNodeRequest) GetNodeId() string {
@@ -2025,7 +2390,7 @@ type CordonNodeResponse struct {
 
 func (x *CordonNodeResponse) Reset() {
 	*x = CordonNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2402,7 @@ func (x *CordonNodeResponse) String() string {
 func (*CordonNodeResponse) ProtoMessage() {}
 
 func (x *CordonNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2415,7 @@ func (x *CordonNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonNodeResponse.ProtoReflect.Descriptor instead.
 func (*CordonNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 // UncordonNodeRequest names the node that may lead again.
@@ -2063,7 +2428,7 @@ type UncordonNodeRequest struct {
 
 func (x *UncordonNodeRequest) Reset() {
 	*x = UncordonNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2075,7 +2440,7 @@ func (x *UncordonNodeRequest) String() string {
 func (*UncordonNodeRequest) ProtoMessage() {}
 
 func (x *UncordonNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2088,7 +2453,7 @@ func (x *UncordonNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UncordonNodeRequest.ProtoReflect.Descriptor instead.
 func (*UncordonNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UncordonNodeRequest) GetNodeId() string {
@@ -2107,7 +2472,7 @@ type UncordonNodeResponse struct {
 
 func (x *UncordonNodeResponse) Reset() {
 	*x = UncordonNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2484,7 @@ func (x *UncordonNodeResponse) String() string {
 func (*UncordonNodeResponse) ProtoMessage() {}
 
 func (x *UncordonNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2497,7 @@ func (x *UncordonNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UncordonNodeResponse.ProtoReflect.Descriptor instead.
 func (*UncordonNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 // DecommissionNodeRequest names the node to remove.
@@ -2145,7 +2510,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2522,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2535,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DecommissionNodeRequest) GetNodeId() string {
@@ -2189,7 +2554,7 @@ type DecommissionNodeResponse struct {
 
 func (x *DecommissionNodeResponse) Reset() {
 	*x = DecommissionNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2566,7 @@ func (x *DecommissionNodeResponse) String() string {
 func (*DecommissionNodeResponse) ProtoMessage() {}
 
 func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2579,7 @@ func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeResponse.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 // TransferLeaderRequest names a shard and the node that should lead it.
@@ -2228,7 +2593,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2240,7 +2605,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2253,7 +2618,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint32 {
@@ -2279,7 +2644,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2656,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2669,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 // HoldUpgradeRequest is the request for HoldUpgrade.
@@ -2318,7 +2683,7 @@ type HoldUpgradeRequest struct {
 
 func (x *HoldUpgradeRequest) Reset() {
 	*x = HoldUpgradeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2695,7 @@ func (x *HoldUpgradeRequest) String() string {
 func (*HoldUpgradeRequest) ProtoMessage() {}
 
 func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2708,7 @@ func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HoldUpgradeRequest) GetHold() bool {
@@ -2364,7 +2729,7 @@ type HoldUpgradeResponse struct {
 
 func (x *HoldUpgradeResponse) Reset() {
 	*x = HoldUpgradeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[32]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2376,7 +2741,7 @@ func (x *HoldUpgradeResponse) String() string {
 func (*HoldUpgradeResponse) ProtoMessage() {}
 
 func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[32]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2389,7 +2754,7 @@ func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HoldUpgradeResponse) GetFeatureLevel() uint32 {
@@ -2454,7 +2819,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
 	"\x06causes\x18\x02 \x03(\tR\x06causes\x12 \n" +
 	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
-	"\brelapses\x18\x04 \x01(\rR\brelapses\"\xda\x05\n" +
+	"\brelapses\x18\x04 \x01(\rR\brelapses\"\x93\x06\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -2475,7 +2840,15 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\vlink_faults\x18\x0f \x03(\v2\x19.streamhouse.v1.LinkFaultR\n" +
 	"linkFaults\x12\x12\n" +
 	"\x04busy\x18\x10 \x01(\tR\x04busy\x12#\n" +
-	"\rbusiest_topic\x18\x11 \x01(\tR\fbusiestTopic\"R\n" +
+	"\rbusiest_topic\x18\x11 \x01(\tR\fbusiestTopic\x127\n" +
+	"\ahistory\x18\x12 \x01(\v2\x1d.streamhouse.v1.HistoryReportR\ahistory\"\xd0\x01\n" +
+	"\rHistoryReport\x12!\n" +
+	"\fbackup_bytes\x18\x01 \x01(\x03R\vbackupBytes\x12%\n" +
+	"\x0escrub_disabled\x18\x02 \x01(\bR\rscrubDisabled\x12'\n" +
+	"\x0fsealed_segments\x18\x03 \x01(\x03R\x0esealedSegments\x12+\n" +
+	"\x11scrubbed_segments\x18\x04 \x01(\x03R\x10scrubbedSegments\x12\x1f\n" +
+	"\vscrubbed_ms\x18\x05 \x01(\x03R\n" +
+	"scrubbedMs\"R\n" +
 	"\tLinkFault\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -2525,7 +2898,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\anode_id\x18\x05 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06shards\x18\x06 \x03(\rR\x06shards\x12\x14\n" +
 	"\x05group\x18\a \x01(\tR\x05group\"\x1a\n" +
-	"\x18GetClusterStorageRequest\"\xef\x02\n" +
+	"\x18GetClusterStorageRequest\"\xa8\x03\n" +
 	"\x19GetClusterStorageResponse\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12!\n" +
 	"\fobject_store\x18\x02 \x01(\tR\vobjectStore\x12\x1a\n" +
@@ -2536,7 +2909,39 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x0fobject_grace_ms\x18\a \x01(\x03R\robjectGraceMs\x12&\n" +
 	"\x0fpurge_within_ms\x18\b \x01(\x03R\rpurgeWithinMs\x12\x1f\n" +
 	"\vheld_topics\x18\t \x03(\tR\n" +
-	"heldTopics\"\xdc\x02\n" +
+	"heldTopics\x127\n" +
+	"\ahistory\x18\n" +
+	" \x01(\v2\x1d.streamhouse.v1.HistoryStatusR\ahistory\"\xcc\x05\n" +
+	"\rHistoryStatus\x12*\n" +
+	"\x11entries_in_memory\x18\x01 \x01(\x03R\x0fentriesInMemory\x12'\n" +
+	"\x0fsealed_segments\x18\x02 \x01(\x03R\x0esealedSegments\x12'\n" +
+	"\x0fpage_references\x18\x03 \x01(\x03R\x0epageReferences\x12\x1d\n" +
+	"\n" +
+	"page_bytes\x18\x04 \x01(\x03R\tpageBytes\x12'\n" +
+	"\x0fqueued_segments\x18\x05 \x01(\x03R\x0equeuedSegments\x12\x1a\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle\x12&\n" +
+	"\fbackup_bytes\x18\a \x01(\x03H\x00R\vbackupBytes\x88\x01\x01\x12+\n" +
+	"\x11newest_generation\x18\b \x01(\rR\x10newestGeneration\x12/\n" +
+	"\x13unswept_generations\x18\t \x01(\rR\x12unsweptGenerations\x12\x1f\n" +
+	"\vaudit_ratio\x18\n" +
+	" \x01(\x01R\n" +
+	"auditRatio\x12\x1d\n" +
+	"\n" +
+	"audited_ms\x18\v \x01(\x03R\tauditedMs\x12!\n" +
+	"\flisted_whole\x18\f \x01(\bR\vlistedWhole\x120\n" +
+	"\x11scrubbed_segments\x18\r \x01(\x03H\x01R\x10scrubbedSegments\x88\x01\x01\x12\x1f\n" +
+	"\vscrubbed_ms\x18\x0e \x01(\x03R\n" +
+	"scrubbedMs\x12%\n" +
+	"\x0escrub_obstacle\x18\x0f \x01(\tR\rscrubObstacle\x12O\n" +
+	"\x10compacted_topics\x18\x10 \x03(\v2$.streamhouse.v1.SealedCompactedTopicR\x0fcompactedTopicsB\x0f\n" +
+	"\r_backup_bytesB\x14\n" +
+	"\x12_scrubbed_segments\"\xa7\x01\n" +
+	"\x14SealedCompactedTopic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1a\n" +
+	"\bsegments\x18\x03 \x01(\x03R\bsegments\x12'\n" +
+	"\x0fsealed_segments\x18\x04 \x01(\x03R\x0esealedSegments\x12 \n" +
+	"\vexplanation\x18\x05 \x01(\tR\vexplanation\"\xdc\x02\n" +
 	"\fShardStorage\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x18\n" +
@@ -2597,7 +3002,7 @@ func file_streamhouse_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                    // 0: streamhouse.v1.NodeState
 	(*GetClusterStatusRequest)(nil),   // 1: streamhouse.v1.GetClusterStatusRequest
@@ -2606,59 +3011,65 @@ var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(*NodeStatus)(nil),                // 4: streamhouse.v1.NodeStatus
 	(*NodeFitness)(nil),               // 5: streamhouse.v1.NodeFitness
 	(*NodeReport)(nil),                // 6: streamhouse.v1.NodeReport
-	(*LinkFault)(nil),                 // 7: streamhouse.v1.LinkFault
-	(*ShardLimit)(nil),                // 8: streamhouse.v1.ShardLimit
-	(*MergeReport)(nil),               // 9: streamhouse.v1.MergeReport
-	(*MergeFailure)(nil),              // 10: streamhouse.v1.MergeFailure
-	(*ShardStatus)(nil),               // 11: streamhouse.v1.ShardStatus
-	(*ReplicaStatus)(nil),             // 12: streamhouse.v1.ReplicaStatus
-	(*ListClusterEventsRequest)(nil),  // 13: streamhouse.v1.ListClusterEventsRequest
-	(*ListClusterEventsResponse)(nil), // 14: streamhouse.v1.ListClusterEventsResponse
-	(*ClusterEvent)(nil),              // 15: streamhouse.v1.ClusterEvent
-	(*GetClusterStorageRequest)(nil),  // 16: streamhouse.v1.GetClusterStorageRequest
-	(*GetClusterStorageResponse)(nil), // 17: streamhouse.v1.GetClusterStorageResponse
-	(*ShardStorage)(nil),              // 18: streamhouse.v1.ShardStorage
-	(*DueWork)(nil),                   // 19: streamhouse.v1.DueWork
-	(*DrainNodeRequest)(nil),          // 20: streamhouse.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),         // 21: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeRequest)(nil),        // 22: streamhouse.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),       // 23: streamhouse.v1.UndrainNodeResponse
-	(*CordonNodeRequest)(nil),         // 24: streamhouse.v1.CordonNodeRequest
-	(*CordonNodeResponse)(nil),        // 25: streamhouse.v1.CordonNodeResponse
-	(*UncordonNodeRequest)(nil),       // 26: streamhouse.v1.UncordonNodeRequest
-	(*UncordonNodeResponse)(nil),      // 27: streamhouse.v1.UncordonNodeResponse
-	(*DecommissionNodeRequest)(nil),   // 28: streamhouse.v1.DecommissionNodeRequest
-	(*DecommissionNodeResponse)(nil),  // 29: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderRequest)(nil),     // 30: streamhouse.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),    // 31: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeRequest)(nil),        // 32: streamhouse.v1.HoldUpgradeRequest
-	(*HoldUpgradeResponse)(nil),       // 33: streamhouse.v1.HoldUpgradeResponse
-	nil,                               // 34: streamhouse.v1.NodeStatus.ListenersEntry
-	(ErrorReason)(0),                  // 35: streamhouse.v1.ErrorReason
+	(*HistoryReport)(nil),             // 7: streamhouse.v1.HistoryReport
+	(*LinkFault)(nil),                 // 8: streamhouse.v1.LinkFault
+	(*ShardLimit)(nil),                // 9: streamhouse.v1.ShardLimit
+	(*MergeReport)(nil),               // 10: streamhouse.v1.MergeReport
+	(*MergeFailure)(nil),              // 11: streamhouse.v1.MergeFailure
+	(*ShardStatus)(nil),               // 12: streamhouse.v1.ShardStatus
+	(*ReplicaStatus)(nil),             // 13: streamhouse.v1.ReplicaStatus
+	(*ListClusterEventsRequest)(nil),  // 14: streamhouse.v1.ListClusterEventsRequest
+	(*ListClusterEventsResponse)(nil), // 15: streamhouse.v1.ListClusterEventsResponse
+	(*ClusterEvent)(nil),              // 16: streamhouse.v1.ClusterEvent
+	(*GetClusterStorageRequest)(nil),  // 17: streamhouse.v1.GetClusterStorageRequest
+	(*GetClusterStorageResponse)(nil), // 18: streamhouse.v1.GetClusterStorageResponse
+	(*HistoryStatus)(nil),             // 19: streamhouse.v1.HistoryStatus
+	(*SealedCompactedTopic)(nil),      // 20: streamhouse.v1.SealedCompactedTopic
+	(*ShardStorage)(nil),              // 21: streamhouse.v1.ShardStorage
+	(*DueWork)(nil),                   // 22: streamhouse.v1.DueWork
+	(*DrainNodeRequest)(nil),          // 23: streamhouse.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 24: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeRequest)(nil),        // 25: streamhouse.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),       // 26: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeRequest)(nil),         // 27: streamhouse.v1.CordonNodeRequest
+	(*CordonNodeResponse)(nil),        // 28: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeRequest)(nil),       // 29: streamhouse.v1.UncordonNodeRequest
+	(*UncordonNodeResponse)(nil),      // 30: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeRequest)(nil),   // 31: streamhouse.v1.DecommissionNodeRequest
+	(*DecommissionNodeResponse)(nil),  // 32: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderRequest)(nil),     // 33: streamhouse.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 34: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeRequest)(nil),        // 35: streamhouse.v1.HoldUpgradeRequest
+	(*HoldUpgradeResponse)(nil),       // 36: streamhouse.v1.HoldUpgradeResponse
+	nil,                               // 37: streamhouse.v1.NodeStatus.ListenersEntry
+	(ErrorReason)(0),                  // 38: streamhouse.v1.ErrorReason
 }
 var file_streamhouse_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.v1.GetClusterStatusResponse.nodes:type_name -> streamhouse.v1.NodeStatus
-	11, // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
+	12, // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
 	3,  // 2: streamhouse.v1.GetClusterStatusResponse.founding:type_name -> streamhouse.v1.Founding
 	0,  // 3: streamhouse.v1.NodeStatus.state:type_name -> streamhouse.v1.NodeState
 	6,  // 4: streamhouse.v1.NodeStatus.report:type_name -> streamhouse.v1.NodeReport
-	34, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
+	37, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
 	5,  // 6: streamhouse.v1.NodeStatus.fitness:type_name -> streamhouse.v1.NodeFitness
-	35, // 7: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
-	9,  // 8: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
-	8,  // 9: streamhouse.v1.NodeReport.shard_limits:type_name -> streamhouse.v1.ShardLimit
-	7,  // 10: streamhouse.v1.NodeReport.link_faults:type_name -> streamhouse.v1.LinkFault
-	10, // 11: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
-	12, // 12: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
-	15, // 13: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
-	18, // 14: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
-	19, // 15: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
-	10, // 16: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	38, // 7: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
+	10, // 8: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
+	9,  // 9: streamhouse.v1.NodeReport.shard_limits:type_name -> streamhouse.v1.ShardLimit
+	8,  // 10: streamhouse.v1.NodeReport.link_faults:type_name -> streamhouse.v1.LinkFault
+	7,  // 11: streamhouse.v1.NodeReport.history:type_name -> streamhouse.v1.HistoryReport
+	11, // 12: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
+	13, // 13: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
+	16, // 14: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
+	21, // 15: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
+	19, // 16: streamhouse.v1.GetClusterStorageResponse.history:type_name -> streamhouse.v1.HistoryStatus
+	20, // 17: streamhouse.v1.HistoryStatus.compacted_topics:type_name -> streamhouse.v1.SealedCompactedTopic
+	22, // 18: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
+	11, // 19: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_cluster_proto_init() }
@@ -2667,13 +3078,14 @@ func file_streamhouse_v1_cluster_proto_init() {
 		return
 	}
 	file_streamhouse_v1_error_proto_init()
+	file_streamhouse_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_cluster_proto_rawDesc), len(file_streamhouse_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   34,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

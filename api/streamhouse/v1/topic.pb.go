@@ -262,8 +262,8 @@ func (x *Partition) GetPinned() bool {
 // milliseconds since the Unix epoch.
 type PartitionCompaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of "held", "clean", "too_young", "below_ratio", "settling", "open_transaction" and "due". Later versions may
-	// add states.
+	// One of "held", "clean", "too_young", "below_ratio", "settling", "open_transaction", "due", "unsealing" and
+	// "too_large". Later versions may add states.
 	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	// A human-readable explanation of what the next pass is waiting for.
 	Explanation string `protobuf:"bytes,2,opt,name=explanation,proto3" json:"explanation,omitempty"`
