@@ -18,7 +18,6 @@ import (
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
-	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -115,9 +114,7 @@ func newFixture(t *testing.T, capacity int64) *fixture {
 	f := &fixture{t: t, store: &store{objects: make(map[string]*segment.Object)}, registry: prometheus.NewPedanticRegistry(), capacity: capacity}
 	c := cache.New(f.store, cache.Config{CapacityBytes: capacity, Registerer: f.registry})
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	pages := page.NewCache(f.store, nil)
-	t.Cleanup(pages.Close)
-	f.History = New(c, pages)
+	f.History = New(c)
 	return f
 }
 

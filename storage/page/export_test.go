@@ -1,0 +1,6 @@
+package page
+
+const MaxDownloads = maxDownloads
+
+// SizeBytes returns the memory of the cached pages and blocks.
+func (c *Cache) SizeBytes() int { return c.pages.Bytes() + c.blocks.Bytes() }
