@@ -51,7 +51,7 @@ func run(t *testing.T, test func(f *fixture)) {
 		f.Meta.FinishUpgrade(t)
 		f.id = f.Meta.CreateTopic(t, "t", 2, nil).PartitionIDs[1]
 		f.monitor = lag.New(lag.Config{
-			View: f.Meta.View, Segments: f,
+			View: f.Meta.View, Segments: f, Pages: f.History.Pages,
 			Coordinator: func(number uint32) (lag.Coordinator, error) { return f.Shards[number].GroupCoordinator(), nil },
 			Probe: func(ctx context.Context, number uint32, probes []lag.Probe) ([]lag.ProbeResult, error) {
 				if f.leaderDown.Load() {

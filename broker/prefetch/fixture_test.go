@@ -114,7 +114,7 @@ func newFixture(t *testing.T, capacity int64) *fixture {
 	f := &fixture{t: t, store: &store{objects: make(map[string]*segment.Object)}, registry: prometheus.NewPedanticRegistry(), capacity: capacity}
 	c := cache.New(f.store, cache.Config{CapacityBytes: capacity, Registerer: f.registry})
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	f.History = New(c)
+	f.History = New(c, nil)
 	return f
 }
 

@@ -88,7 +88,7 @@ func TestCollectReadsUntilASegmentIsStable(t *testing.T) {
 		{5, 5, nil, true, nil},
 	} {
 		m := sample()
-		got, complete, err := Collect(t.Context(), m, &m.Partition, tc.from, tc.to)
+		got, complete, err := Collect(t.Context(), m, nil, &m.Partition, tc.from, tc.to)
 		require.NoError(t, err)
 		require.Equal(t, []any{tc.want, tc.complete, tc.loads}, []any{got, complete, m.loads}, "offsets %d to %d", tc.from, tc.to)
 	}
@@ -97,21 +97,21 @@ func TestCollectReadsUntilASegmentIsStable(t *testing.T) {
 func TestCollectFailsIfAListIsUnreadable(t *testing.T) {
 	m := sample()
 	m.errs[20] = object.ErrNotFound
-	_, _, err := Collect(t.Context(), m, &m.Partition, 0, 10)
+	_, _, err := Collect(t.Context(), m, nil, &m.Partition, 0, 10)
 	require.ErrorIs(t, err, object.ErrNotFound)
 }
 
 func TestOutcomeInALostSegmentIsNotGuessed(t *testing.T) {
 	m := sample()
 	m.lose(2)
-	got, complete, err := Collect(t.Context(), m, &m.Partition, 0, 10)
+	got, complete, err := Collect(t.Context(), m, nil, &m.Partition, 0, 10)
 	require.NoError(t, err)
 	require.True(t, complete)
 	require.Equal(t, ranges{longRange}, got, "the segment after the gap has the outcome")
 
 	m.lose(3)
 	for _, m.Segments = range [][]fsm.Segment{m.Segments, m.Segments[:3]} {
-		got, complete, err = Collect(t.Context(), m, &m.Partition, 0, 20)
+		got, complete, err = Collect(t.Context(), m, nil, &m.Partition, 0, 20)
 		require.Equal(t, &UnknownError{ranges{{ProducerID: 1, First: 0, Last: 20}}}, err)
 		require.True(t, complete)
 		require.Equal(t, ranges{short}, got)
@@ -125,13 +125,13 @@ func TestAbandonedPartsAreAborted(t *testing.T) {
 		segment.Lists{Open: parts{longPart, {ProducerID: 5, First: 17}}, Aborted: ranges{short}}, segment.Lists{},
 	)
 	m.Segments[1].Transactions.Abandoned = true
-	got, complete, err := Collect(t.Context(), m, &m.Partition, 0, 30)
+	got, complete, err := Collect(t.Context(), m, nil, &m.Partition, 0, 30)
 	require.NoError(t, err)
 	require.True(t, complete)
 	require.Equal(t, ranges{{ProducerID: 1, First: 0, Last: 20}, short, {ProducerID: 5, First: 17, Last: 20}}, got)
 
 	m.errs[10] = object.ErrNotFound
-	_, _, err = Collect(t.Context(), m, &m.Partition, 6, 7)
+	_, _, err = Collect(t.Context(), m, nil, &m.Partition, 6, 7)
 	require.ErrorIs(t, err, object.ErrNotFound)
 }
 
