@@ -60,6 +60,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		for name := range docs {
 			missing[name] = true
 		}
+		delete(missing, "streamhouse_history_lost_segments") // has no series unless data is lost
 		for _, n := range c.Nodes {
 			m, err := n.Metrics(ctx)
 			if err != nil {

@@ -159,6 +159,8 @@ func (w *workload) expectations() []expectation {
 			onAllNodes("streamhouse_consumer_records_total", `{consumer_group="auditors",topic="archive"}`), // exported by every node, although only one served the reads
 			onAllNodes("streamhouse_compaction_held_topics", "== 0"),
 			onAllNodes("streamhouse_raft_corrupt_requests_total", "== 0"),
+			onAllNodes("streamhouse_scrub_sealed_progress_ratio", "== 0"), // no pass has started
+			{"streamhouse_history_lost_segments", "count(streamhouse_history_lost_segments) or vector(0)", 0},
 			onAllNodes("streamhouse_connection_limit_reached", `{limit="max_connections"} == 0`),
 			onAllNodes("streamhouse_connection_limit_reached", `{limit="open_files"} == 0`),
 			onAllNodes("streamhouse_topics_total", "== 2"),

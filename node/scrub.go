@@ -16,6 +16,7 @@ func (n *Node) newScrubber() error {
 	var err error
 	n.scrubber, err = scrub.New(scrub.Config{
 		Metadata: n.group, Bucket: n.bucket, Peers: n.peers, Replicas: n.localReplicas, Repair: n.repair, Rewrite: n.rewrite,
+		History:        n.historyEditor(),
 		StatePath:      filepath.Join(n.cfg.DataDir, "scrub.json"),
 		MustSlowDown:   n.uploads.Yielding,
 		BytesPerSecond: n.cfg.ScrubBytesPerSecond, Interval: n.cfg.ScrubInterval, Events: &n.events, Logger: n.log, Registerer: n.reg,

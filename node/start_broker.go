@@ -133,9 +133,6 @@ func (n *Node) canLeave(nodeID string) error {
 // startGRPC starts the gRPC servers, first for other nodes and then for clients. On shutdown, leaderships are
 // transferred first, while requests are still being served and forwarded.
 func (n *Node) startGRPC(ctx context.Context, st *stack) error {
-	if err := n.newScrubber(); err != nil {
-		return err
-	}
 	peerServer, err := routing.NewServer(routing.ServerConfig{
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,

@@ -30,7 +30,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}, []string{"kind"}),
 		objects: f.NewGauge(prometheus.GaugeOpts{
 			Name: "streamhouse_scrub_damaged_objects",
-			Help: "Number of corrupt or missing objects that this node has found and that were not repaired at the last check. The value survives a restart.",
+			Help: "Number of corrupt or missing objects and pages that this node has found and that were not repaired at the last check. The value survives a restart.",
 		}),
 		rewritten: f.NewCounter(prometheus.CounterOpts{
 			Name: "streamhouse_scrub_rewritten_objects_total",
@@ -46,7 +46,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}),
 		rounds: f.NewCounter(prometheus.CounterOpts{
 			Name: "streamhouse_scrub_rounds_total",
-			Help: "Total number of completed scrub rounds. A round reads all data that this node is responsible for.",
+			Help: "Total number of completed scrub rounds. A round reads all data that this node is responsible for, except for sealed objects.",
 		}),
 		progress: f.NewGauge(prometheus.GaugeOpts{
 			Name: "streamhouse_scrub_sealed_progress_ratio",

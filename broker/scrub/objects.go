@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -19,14 +20,8 @@ import (
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-const (
-	// requestTimeout limits one request to the object store.
-	requestTimeout = time.Minute
-	// maxCorruptObjects limits the number of corrupt objects that the scrubber tracks.
-	maxCorruptObjects = 10_000
-	// maxRecheckedObjects limits the number of corrupt objects that one recheck reads.
-	maxRecheckedObjects = 100
-)
+// requestTimeout limits one request to the object store.
+const requestTimeout = time.Minute
 
 // errManifestMismatch means that an object lacks a segment that the manifest lists.
 var errManifestMismatch = errors.New("object does not match the manifest")
@@ -37,52 +32,64 @@ type listing struct {
 	shares  []share // the same segments, by shard
 }
 
-// manifestListings returns the listing of each object for which want returns true.
-func manifestListings(view *fsm.View, want func(p *fsm.Partition, object string) bool) map[string]listing {
-	found := make(map[string]listing)
-	for t := range view.Topics() {
-		for _, id := range t.PartitionIDs {
-			p, ok := view.Partition(id)
-			if !ok {
-				continue
-			}
+// locations returns the locations of the segments.
+func (l *listing) locations() (all []location) {
+	for _, e := range l.entries {
+		all = append(all, location{e.GetPartitionId(), e.GetBaseOffset()})
+	}
+	return all
+}
+
+// manifestListings iterates by name over the objects of the segments in memory for which want returns true. It keeps
+// only pointers into the view, and builds one listing at a time.
+func manifestListings(view *fsm.View, want func(p *fsm.Partition, object string) bool) iter.Seq2[string, listing] {
+	type pointer struct {
+		p *fsm.Partition
+		s *fsm.Segment
+	}
+	return func(yield func(string, listing) bool) {
+		var wanted []pointer
+		for p := range partitions(view) {
 			for i := range p.Segments {
-				name := p.Segments[i].Object
-				if p.Segments[i].Sealed() || fsm.IsLost(name) || !want(p, name) {
-					continue
+				if s := &p.Segments[i]; !s.Sealed() && !fsm.IsLost(s.Object) && want(p, s.Object) {
+					wanted = append(wanted, pointer{p, s})
 				}
-				l := found[name]
-				l.add(p, p.Segments[i].Ref(id).GetEntry())
-				found[name] = l
+			}
+		}
+		slices.SortFunc(wanted, func(a, b pointer) int {
+			return cmp.Or(cmp.Compare(a.s.Object, b.s.Object), cmp.Compare(a.p.ID, b.p.ID))
+		})
+		for len(wanted) > 0 {
+			name, l := wanted[0].s.Object, listing{}
+			for ; len(wanted) > 0 && wanted[0].s.Object == name; wanted = wanted[1:] {
+				l.add(wanted[0].p, wanted[0].s.Ref(wanted[0].p.ID).GetEntry())
+			}
+			if !yield(name, l) {
+				return
 			}
 		}
 	}
-	return found
 }
 
-// checkObjects checks the objects that the manifest lists for the shards that this node leads. It goes by name, so
-// that a round can resume after a restart.
+// checkObjects checks the objects that the manifest lists in memory for the shards that this node leads. It goes by
+// name, so that a round can resume after a restart.
 func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
 	view := s.cfg.Metadata.View()
 	s.mu.Lock()
 	resumeAfter := s.lastChecked
 	s.mu.Unlock()
-	listings := manifestListings(view, func(p *fsm.Partition, name string) bool { return leads[p.Shard] && name > resumeAfter })
-	for _, name := range slices.Sorted(maps.Keys(listings)) {
-		l := listings[name]
+	for name, l := range manifestListings(view, func(p *fsm.Partition, name string) bool { return leads[p.Shard] && name > resumeAfter }) {
 		err := s.checkObject(ctx, view, name, l.entries)
 		switch {
 		case ctx.Err() != nil:
 			return
-		case err != nil && !isObjectCorruption(err):
+		case err == nil:
+			s.clearObject(name)
+		case !isObjectCorruption(err):
 			s.log.Info("failed to read object; skipping it in this round", "object", name, "error", err)
-		case err != nil && s.isListed(name):
-			s.setObjectCorrupt(name, true)
-			s.metrics.corrupt.WithLabelValues("object").Inc()
-			s.log.Error("object is corrupt or missing", "object", name, "error", err)
-			s.recordObject(events.Error, l.shards(), "Object %s in the bucket is corrupt or missing. The leader of its shard tries to repair it.", name)
-		default:
-			s.setObjectCorrupt(name, false)
+		case s.isListed(ctx, name, l):
+			s.addObject(name, maxCorruptObjects, l.locations()...)
+			s.reportObject(name, l.shards(), err)
 		}
 		s.setLastChecked(name)
 	}
@@ -93,41 +100,6 @@ func (s *Scrubber) setLastChecked(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastChecked, s.unsaved = name, true
-}
-
-// ReportCorrupt records that another reader has found an object corrupt or missing. The next recheck confirms or clears
-// the finding, and a later one repairs the object if it can.
-func (s *Scrubber) ReportCorrupt(name string) {
-	if s.cfg.BytesPerSecond > 0 {
-		s.setObjectCorrupt(name, true)
-	}
-}
-
-// finding records a corrupt object.
-type finding struct {
-	// foundAt is when the corruption was found, or when the finding was loaded after a restart.
-	foundAt time.Time
-	// lastRecheck is the value of Scrubber.rechecks at the last recheck of the object, or 0.
-	lastRecheck uint64
-	// logged is set after the scrubber has logged why the object cannot be repaired.
-	logged bool
-}
-
-// setObjectCorrupt records that an object is corrupt, or removes that record.
-func (s *Scrubber) setObjectCorrupt(name string, corrupt bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, known := s.corruptObjects[name]
-	switch {
-	case !corrupt && known:
-		delete(s.corruptObjects, name)
-	case corrupt && !known && len(s.corruptObjects) < maxCorruptObjects:
-		s.corruptObjects[name] = &finding{foundAt: time.Now()}
-	default:
-		return
-	}
-	s.unsaved = true
-	s.metrics.objects.Set(float64(len(s.corruptObjects)))
 }
 
 // recheckObjects rereads the objects that were found corrupt. It does so even if another node now leads their shards,
@@ -143,41 +115,67 @@ func (s *Scrubber) recheckObjects(ctx context.Context) {
 		return // this node's manifest may be stale
 	}
 	view := s.cfg.Metadata.View()
-	selected := make(map[string]bool)
+	known := listingsOf(view, objects)
+	var unlocated []string
 	for _, name := range objects {
-		selected[name] = true
-	}
-	known := manifestListings(view, func(_ *fsm.Partition, object string) bool { return selected[object] })
-	for _, name := range objects {
-		isOld := s.startRecheck(name)
-		l, needed := known[name]
-		var err error
-		if needed {
-			err = s.checkObject(ctx, view, name, l.entries)
-		}
+		isOld, l := s.startRecheck(name), known[name]
+		witness, err := s.recheckObject(ctx, view, name, l)
 		switch {
 		case ctx.Err() != nil:
 			return
+		case errors.Is(err, errUnlocated): // The page has its own finding.
+		case err == nil && len(l.entries) == 0 && witness == nil && mayHaveSealed(view, name):
+			unlocated = append(unlocated, name)
 		case err == nil:
-			s.log.Info("previously corrupt object is intact or no longer needed", "object", name)
-			s.setObjectCorrupt(name, false)
+			s.clearRecheckedObject(name)
 		case !isObjectCorruption(err):
 			s.log.Info("failed to recheck a corrupt object; retrying later", "object", name, "error", err)
 			return // further requests would also wait for the object store and delay the recheck of replicas
-		case isOld && !s.repairObject(ctx, name, l):
+		case isOld && !s.repairObject(ctx, view, name, l):
 			return
 		}
 	}
+	s.searchPages(ctx, view, unlocated)
+}
+
+// listingsOf returns the segments in memory of the named objects.
+func listingsOf(view *fsm.View, names []string) map[string]listing {
+	selected := make(map[string]bool)
+	for _, name := range names {
+		if view.ObjectListed(name) {
+			selected[name] = true
+		}
+	}
+	if len(selected) == 0 {
+		return nil
+	}
+	return maps.Collect(manifestListings(view, func(_ *fsm.Partition, object string) bool { return selected[object] }))
+}
+
+// recheckObject checks an object against its segments in memory, or else against a sealed one, which it returns. It
+// checks nothing if it finds neither.
+func (s *Scrubber) recheckObject(ctx context.Context, view *fsm.View, name string, l listing) (*sealedSegment, error) {
+	if len(l.entries) > 0 {
+		s.updateObject(name, func(f *finding) { s.addLocationsLocked(f, l.locations()) }) // They may be sealed later.
+		return nil, s.checkObject(ctx, view, name, l.entries)
+	}
+	e, err := s.findWitness(ctx, view, name)
+	if e == nil {
+		return nil, err
+	}
+	return e, s.checkContents(ctx, name, e.ObjectBytes, []*metav1.SegmentEntry{e.Ref(e.partitionID).GetEntry()})
+}
+
+func (s *Scrubber) clearRecheckedObject(name string) {
+	s.log.Info("previously corrupt object is intact or no longer needed", "object", name)
+	s.clearObject(name)
 }
 
 // toRecheck returns up to maxRecheckedObjects corrupt objects, starting with those that have waited the longest.
 func (s *Scrubber) toRecheck() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	names := slices.SortedFunc(maps.Keys(s.corruptObjects), func(a, b string) int {
-		return cmp.Compare(s.corruptObjects[a].lastRecheck, s.corruptObjects[b].lastRecheck)
-	})
-	return names[:min(len(names), maxRecheckedObjects)]
+	return longestWaiting(s.corruptObjects)
 }
 
 // startRecheck moves an object to the end of the queue, and reports whether it was found at least one recheck interval
@@ -199,7 +197,15 @@ func (s *Scrubber) startRecheck(name string) (isOld bool) {
 // must be restored from an earlier version.
 //
 // It returns false after an error that would also affect other objects, such as an object store that rejects writes.
-func (s *Scrubber) repairObject(ctx context.Context, name string, l listing) (proceed bool) {
+func (s *Scrubber) repairObject(ctx context.Context, view *fsm.View, name string, l listing) (proceed bool) {
+	unsealed, err := s.unsealForRepair(ctx, view, name, &l)
+	if err != nil {
+		s.log.Info("failed to unseal the segments of a corrupt object; retrying later", "object", name, "error", err)
+		return false
+	}
+	if len(l.entries) == 0 {
+		return true // All are sealed, and stay so.
+	}
 	segments, err := s.rewrite(ctx, name, l)
 	if segments > 0 {
 		s.metrics.rewritten.Inc()
@@ -209,8 +215,10 @@ func (s *Scrubber) repairObject(ctx context.Context, name string, l listing) (pr
 	switch {
 	case ctx.Err() != nil:
 		return false
-	case err == nil && !s.isListed(name):
-		s.setObjectCorrupt(name, false)
+	case err == nil && mayHaveSealed(s.cfg.Metadata.View(), name):
+		return true // The janitor has sealed the segments again, or has yet to unseal the others.
+	case err == nil && !s.cfg.Metadata.View().ObjectListed(name):
+		s.clearObject(name)
 		return true
 	case err == nil:
 		err = errPartialRepair
@@ -223,7 +231,14 @@ func (s *Scrubber) repairObject(ctx context.Context, name string, l listing) (pr
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n := s.corruptObjects[name]; n != nil && !n.logged {
+	n := s.corruptObjects[name]
+	if n == nil {
+		return true
+	}
+	if !n.NotInLog && (unsealed > 0 || !errors.Is(err, errNoReplica) && !errors.Is(err, errReplicaCorrupt)) {
+		n.NotInLog, s.unsaved = true, true
+	}
+	if !n.logged {
 		n.logged = true
 		s.log.Error("cannot fully repair a corrupt object from the log of this node; restore an earlier version of the object", "object", name, "error", err)
 		s.recordObject(events.Error, l.shards(), "Object %s cannot be fully repaired from the local log. Restore an earlier version of it.", name)
@@ -275,22 +290,42 @@ func isObjectCorruption(err error) bool {
 	return errors.Is(err, segment.ErrCorrupt) || errors.Is(err, segment.ErrVersion) || errors.Is(err, object.ErrNotFound) || errors.Is(err, errManifestMismatch)
 }
 
-// isListed reports whether the manifest still refers to the object. Retention may have removed it.
-func (s *Scrubber) isListed(name string) bool { return s.cfg.Metadata.View().ObjectListed(name) }
+// isListed reports whether the manifest may still refer to an object. Since its listing was made, retention may have
+// removed the segments, or the janitor may have sealed them.
+func (s *Scrubber) isListed(ctx context.Context, name string, l listing) bool {
+	view := s.cfg.Metadata.View()
+	if !view.MayBeSealed(name) {
+		return view.ObjectListed(name)
+	}
+	found, err := s.sealedAt(ctx, view, name, l.locations(), 1)
+	return len(found) > 0 || err != nil
+}
 
-// checkObject verifies that an object exists, has the expected size, passes all checksums, and contains the segments
-// that the manifest lists.
+// checkObject calls checkContents for an object in memory.
 func (s *Scrubber) checkObject(ctx context.Context, view *fsm.View, name string, entries []*metav1.SegmentEntry) error {
-	headCtx, cancel := context.WithTimeout(ctx, requestTimeout)
-	attrs, err := s.cfg.Bucket.Head(headCtx, name)
-	cancel()
+	wantBytes, _ := view.ObjectBytes(name)
+	return s.checkContents(ctx, name, wantBytes, entries)
+}
+
+// checkSize returns the size of an object, or an error unless it is wantBytes. Zero accepts any size.
+func (s *Scrubber) checkSize(ctx context.Context, name string, wantBytes uint64) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	attrs, err := s.cfg.Bucket.Head(ctx, name)
+	if err == nil && wantBytes != 0 && int64(wantBytes) != attrs.SizeBytes {
+		err = fmt.Errorf("%w: size is %d bytes, expected %d", errManifestMismatch, attrs.SizeBytes, wantBytes)
+	}
+	return attrs.SizeBytes, err
+}
+
+// checkContents verifies that an object exists, has the expected size, passes all checksums, and contains the segments
+// that the manifest lists.
+func (s *Scrubber) checkContents(ctx context.Context, name string, wantBytes uint64, entries []*metav1.SegmentEntry) error {
+	sizeBytes, err := s.checkSize(ctx, name, wantBytes)
 	if err != nil {
 		return err
 	}
-	if want, ok := view.ObjectBytes(name); ok && int64(want) != attrs.SizeBytes {
-		return fmt.Errorf("%w: size is %d bytes, expected %d", errManifestMismatch, attrs.SizeBytes, want)
-	}
-	inspection, err := segment.Inspect(ctx, pacedRanges{s.cfg.Bucket, s.pace("object")}, name, attrs.SizeBytes)
+	inspection, err := segment.Inspect(ctx, pacedRanges{s.cfg.Bucket, s.pace("object")}, name, sizeBytes)
 	if err != nil {
 		return err
 	}

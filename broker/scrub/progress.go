@@ -3,6 +3,7 @@ package scrub
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,7 +17,7 @@ type Progress struct {
 	// TotalSegments is the number of sealed segments in the partitions that this node leads. CoveredSegments is how many
 	// of them the current pass has checked, or the last pass if the next one has not started yet.
 	CoveredSegments, TotalSegments int64
-	// LastPassEnd is when the last full pass ended. It is zero if none has.
+	// LastPassEnd is when the last full pass ended. It is zero if a shard that this node leads has not had one here.
 	LastPassEnd time.Time
 }
 
@@ -33,42 +34,37 @@ func (p Progress) Ratio() float64 {
 	}
 }
 
-// location identifies a segment by its partition and one of its offsets.
-type location struct {
-	PartitionID uint64 `json:"partition_id"`
-	Offset      int64  `json:"offset"`
-}
-
-// pass is the state of a pass over the sealed segments, which goes by partition id and offset.
-type pass struct {
-	// Next is where the pass resumes.
-	Next location `json:"next"`
-	// Covered is the number of segments that the pass has checked.
-	Covered int64 `json:"covered_segments"`
-	// Skipped is set if the pass has left out segments that it could not read.
-	Skipped bool `json:"skipped,omitempty"`
-	// Ended is set between the end of the pass and the start of the next one.
-	Ended bool `json:"ended,omitempty"`
-}
-
 // Progress returns the coverage of sealed history. It takes time in proportion to the manifest's entries in memory.
 func (s *Scrubber) Progress() Progress {
-	s.mu.Lock()
-	current, lastEnd := s.pass, s.lastPassEnd
-	s.mu.Unlock()
-	progress := Progress{Enabled: s.cfg.BytesPerSecond > 0}
-	var reached int64
-	for p, ref := range ledReferences(s.cfg.Metadata.View(), s.ledShards(), location{}) {
+	progress, leads := Progress{Enabled: s.cfg.BytesPerSecond > 0}, s.ledShards()
+	var passes map[uint32]pass
+	if progress.Enabled {
+		s.mu.Lock()
+		passes = maps.Clone(s.passes)
+		s.mu.Unlock()
+	}
+	reached := make(map[uint32]int64)
+	for p, ref := range references(s.cfg.Metadata.View(), func(shard uint32) bool { return leads[shard] }, location{}) {
 		progress.TotalSegments += ref.Page.Segments
-		if next := current.Next; current.Ended || p.ID < next.PartitionID || p.ID == next.PartitionID && ref.BaseOffset < next.Offset {
-			reached += ref.Page.Segments
+		if current := passes[p.Shard]; current.Ended || current.Next.covers(p.ID, ref.BaseOffset) {
+			reached[p.Shard] += ref.Page.Segments
 		}
 	}
-	if progress.Enabled {
-		// The cursor may have passed segments before they were sealed or led here, and checked ones may be gone.
-		progress.CoveredSegments, progress.LastPassEnd = min(current.Covered, reached), lastEnd
+	var ends []time.Time
+	for shard := range leads {
+		// Segments may have been sealed behind the cursor, and checked ones may be gone.
+		progress.CoveredSegments += min(passes[shard].Covered, reached[shard])
+		ends = append(ends, passes[shard].LastEnd)
+	}
+	if len(ends) > 0 {
+		progress.LastPassEnd = slices.MinFunc(ends, time.Time.Compare)
 	}
 	return progress
+}
+
+// covers reports whether a cursor at l has passed an offset of a partition.
+func (l location) covers(partitionID uint64, offset int64) bool {
+	return partitionID < l.PartitionID || partitionID == l.PartitionID && offset < l.Offset
 }
 
 // ledShards returns the shards that this node leads.
@@ -95,20 +91,20 @@ func partitions(view *fsm.View) iter.Seq[*fsm.Partition] {
 	}
 }
 
-// ledReferences iterates over the page references of the given shards that end after from, by partition id and offset.
-func ledReferences(view *fsm.View, leads map[uint32]bool, from location) iter.Seq2[*fsm.Partition, *fsm.Segment] {
+// references iterates over the page references of the wanted shards that end after from, by partition id and offset.
+func references(view *fsm.View, wanted func(shard uint32) bool, from location) iter.Seq2[*fsm.Partition, *fsm.Segment] {
 	return func(yield func(*fsm.Partition, *fsm.Segment) bool) {
 		if view.Sealed().References == 0 {
 			return
 		}
-		var led []*fsm.Partition
+		var sorted []*fsm.Partition
 		for p := range partitions(view) {
-			if leads[p.Shard] && p.ID >= from.PartitionID {
-				led = append(led, p)
+			if wanted(p.Shard) && p.ID >= from.PartitionID {
+				sorted = append(sorted, p)
 			}
 		}
-		slices.SortFunc(led, func(a, b *fsm.Partition) int { return cmp.Compare(a.ID, b.ID) })
-		for _, p := range led {
+		slices.SortFunc(sorted, func(a, b *fsm.Partition) int { return cmp.Compare(a.ID, b.ID) })
+		for _, p := range sorted {
 			i := 0
 			if p.ID == from.PartitionID {
 				i = p.SegmentIndex(from.Offset)

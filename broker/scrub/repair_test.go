@@ -197,7 +197,7 @@ func (staleMetadata) Barrier(context.Context) error { return context.DeadlineExc
 func TestStaleManifestClearsNoFindings(t *testing.T) {
 	m, b, _ := storedTopic(t)
 	s := newScrubber(t, m, b)
-	s.setObjectCorrupt("unknown", true)
+	s.ReportCorrupt("unknown")
 	s.cfg.Metadata = staleMetadata{m}
 	s.recheckObjects(t.Context())
 	require.Len(t, s.corruptObjects, 1)
@@ -262,7 +262,7 @@ func TestUnreadableState(t *testing.T) {
 	cfg.StatePath = filepath.Join(dir, "gone", "scrub.json")
 	s, err := New(cfg)
 	require.NoError(t, err)
-	s.setObjectCorrupt("a", true)
+	s.ReportCorrupt("a")
 	s.save()
 	require.NoError(t, os.Mkdir(filepath.Dir(cfg.StatePath), 0o700))
 	s.save()

@@ -42,6 +42,15 @@ type Bucket interface {
 	Head(ctx context.Context, name string) (object.Attributes, error)
 }
 
+// History changes sealed history. It is implemented by history.Editor. Implementations must be safe for concurrent use.
+// After a nil error, Metadata's View includes the change.
+type History interface {
+	// Unseal moves the entries that overlap the offsets in [from, to) of a partition into memory.
+	Unseal(ctx context.Context, partitionID uint64, from, to int64) error
+	// Rewrite replaces a page reference of a partition with one to a new page.
+	Rewrite(ctx context.Context, partitionID uint64, ref *fsm.Segment) error
+}
+
 // Peers provides clients for other nodes. It is implemented by *peer.Pool. Implementations must be safe for concurrent
 // use.
 type Peers interface {
@@ -53,6 +62,7 @@ type Peers interface {
 type Config struct {
 	Metadata Metadata
 	Bucket   Bucket
+	History  History
 	Peers    Peers
 	// Replicas returns the replicas that this node currently hosts.
 	Replicas func() []LocalReplica
@@ -90,16 +100,19 @@ type Scrubber struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	serving chan struct{} // semaphore that admits one digest request from another node at a time
+	serving   chan struct{} // semaphore that admits one digest request from another node at a time
+	pageFound chan struct{} // wakes runPageRepairs
 
 	mu             sync.Mutex          // guards the fields below
 	corruptObjects map[string]*finding // corrupt objects, by name
 	roundStart     time.Time           // start of the last completed round, or the node's first start
 	lastChecked    string              // the last object that an unfinished round has checked
-	pass           pass                // the pass over the sealed segments
-	lastPassEnd    time.Time           // end of the last pass that skipped nothing
+	corruptPages   map[string]*finding // pages with a corrupt or missing copy, by name
+	nextPage       location            // where an unfinished round resumes to check pages
+	passes         map[uint32]pass     // the passes over sealed segments, by shard
 	unsaved        bool                // whether the fields above have changed since the last save
 	rechecks       uint64              // number of rechecks of objects so far
+	lostSeries     map[[4]string]bool  // the labels of the gauge of lost ranges
 	replicaErrors  map[string]error    // the error of each corrupt or diverged replica, by id
 }
 
@@ -109,6 +122,8 @@ func New(cfg Config) (*Scrubber, error) {
 	switch {
 	case cfg.Metadata == nil || cfg.Bucket == nil || cfg.Peers == nil || cfg.Replicas == nil || cfg.Repair == nil || cfg.Rewrite == nil:
 		return nil, errors.New("scrub: Metadata, Bucket, Peers, Replicas, Repair and Rewrite are required")
+	case cfg.History == nil:
+		return nil, errors.New("scrub: History is required")
 	case cfg.BytesPerSecond < 0 || cfg.Interval <= 0:
 		return nil, fmt.Errorf("scrub: BytesPerSecond %d must not be negative and Interval %s must be positive", cfg.BytesPerSecond, cfg.Interval)
 	}
@@ -116,6 +131,7 @@ func New(cfg Config) (*Scrubber, error) {
 		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "scrub"),
 		metrics: newMetrics(cfg.Registerer), serving: make(chan struct{}, 1),
 		corruptObjects: make(map[string]*finding), replicaErrors: make(map[string]error),
+		corruptPages: make(map[string]*finding), pageFound: make(chan struct{}, 1), passes: make(map[uint32]pass),
 	}
 	s.load()
 	return s, nil
@@ -131,6 +147,7 @@ func (s *Scrubber) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { s.runRounds(ctx) })
+	wg.Go(func() { s.runPageRepairs(ctx) })
 	wg.Go(func() {
 		for pause.For(ctx, s.effectiveRecheckInterval()) == nil {
 			s.recheck(ctx)
@@ -143,17 +160,24 @@ func (s *Scrubber) effectiveRecheckInterval() time.Duration {
 	return min(s.cfg.Interval, recheckInterval)
 }
 
-// runRounds performs rounds until ctx is done. The schedule is persisted, because otherwise a node that restarts more
-// often than once per interval would never scrub anything.
+// runRounds performs rounds until ctx is done, and checks sealed history in the time between them. The schedule is
+// persisted, because otherwise a node that restarts more often than once per interval would never scrub anything.
 func (s *Scrubber) runRounds(ctx context.Context) {
-	wait := max(s.untilDue(), s.effectiveRecheckInterval()) // give the node time to catch up after it starts
+	due := time.Now().Add(s.untilDue())
+	wait := s.effectiveRecheckInterval() // give the node time to catch up after it starts
 	for pause.For(ctx, wait) == nil {
-		start := time.Now()
-		if s.round(ctx); ctx.Err() != nil {
-			return
+		deadline := due
+		if start := time.Now(); !start.Before(due) {
+			if s.round(ctx); ctx.Err() != nil {
+				return
+			}
+			s.recordRound(start)
+			s.startPasses()
+			// Sealed history gets some time even if every round takes longer than the interval.
+			due, deadline = time.Now().Add(s.untilDue()), time.Now().Add(max(s.untilDue(), s.cfg.Interval/10))
 		}
-		s.recordRound(start)
-		wait = s.untilDue()
+		s.checkSealed(ctx, deadline)
+		wait = min(time.Until(due), s.effectiveRecheckInterval())
 	}
 }
 
@@ -178,7 +202,7 @@ func (s *Scrubber) recheck(ctx context.Context) {
 	s.save()
 }
 
-// round reads all data once. Data that cannot be read now is left for the next round.
+// round reads all data once, except for sealed objects. Data that cannot be read now is left for the next round.
 func (s *Scrubber) round(ctx context.Context) {
 	leads := make(map[uint32]bool)
 	for _, r := range s.cfg.Replicas() {
@@ -187,6 +211,9 @@ func (s *Scrubber) round(ctx context.Context) {
 		}
 		s.checkReplica(ctx, r)
 		leads[r.Shard] = leads[r.Shard] || !r.IsMetadata && r.IsLeader()
+	}
+	if s.checkPages(ctx, leads); ctx.Err() != nil {
+		return
 	}
 	s.checkObjects(ctx, leads)
 	if ctx.Err() == nil {
@@ -199,11 +226,16 @@ func (s *Scrubber) pace(kind string) func(context.Context, int64) error {
 	counter := s.metrics.bytes.WithLabelValues(kind)
 	return func(ctx context.Context, bytes int64) error {
 		counter.Add(float64(bytes))
-		if s.cfg.MustSlowDown != nil && s.cfg.MustSlowDown() && !s.isBehind() {
-			bytes *= slowdownFactor
-		}
-		return pause.For(ctx, s.readTime(bytes))
+		return s.throttle(ctx, bytes)
 	}
+}
+
+// throttle sleeps for the time that reading the given number of bytes may take.
+func (s *Scrubber) throttle(ctx context.Context, bytes int64) error {
+	if s.cfg.MustSlowDown != nil && s.cfg.MustSlowDown() && !s.isBehind() {
+		bytes *= slowdownFactor
+	}
+	return pause.For(ctx, s.readTime(bytes))
 }
 
 // isBehind reports whether the current round should have ended, because the next one is due.

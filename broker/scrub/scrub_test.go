@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/shard/history"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -112,6 +113,7 @@ func newScrubber(t *testing.T, m fakeMetadata, b Bucket, replicas ...LocalReplic
 	t.Helper()
 	s, err := New(Config{
 		Metadata: m, Bucket: b, Peers: fakePeers{}, Replicas: func() []LocalReplica { return replicas }, BytesPerSecond: 1 << 20, Interval: time.Hour,
+		History: history.Editor{},
 		Repair: func(_ context.Context, _ LocalReplica, cause error) error {
 			t.Errorf("repaired: %v", cause)
 			return nil
@@ -227,7 +229,7 @@ func TestCorruptObjectsAreBounded(t *testing.T) {
 	m, b, _ := storedTopic(t)
 	s := newScrubber(t, m, b)
 	for i := range maxCorruptObjects + 10 {
-		s.setObjectCorrupt(strconv.Itoa(i), true)
+		s.ReportCorrupt(strconv.Itoa(i))
 	}
 	require.Len(t, s.corruptObjects, maxCorruptObjects)
 	for range maxCorruptObjects / maxRecheckedObjects {

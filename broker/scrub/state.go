@@ -26,6 +26,16 @@ type savedState struct {
 	LastChecked string `json:"last_checked_object,omitempty"`
 	// CorruptObjects holds the names of the corrupt objects.
 	CorruptObjects []string `json:"damaged_objects"`
+
+	// The fields below are absent from the files of older releases, which ignore them.
+
+	// ObjectDetails holds what else is known about the corrupt objects, and CorruptPages about the pages, by name.
+	ObjectDetails map[string]details `json:"object_details,omitempty"`
+	CorruptPages  map[string]details `json:"damaged_pages,omitempty"`
+	// NextPage is where an unfinished round resumes to check pages.
+	NextPage location `json:"next_page,omitzero"`
+	// Passes holds the passes over sealed segments, by shard.
+	Passes map[uint32]pass `json:"sealed_passes,omitempty"`
 }
 
 // load reads the state of an earlier run. If the file is unreadable, a round is due immediately, because the earlier
@@ -44,9 +54,15 @@ func (s *Scrubber) load() {
 	}
 	s.roundStart, s.lastChecked = state.RoundStart, state.LastChecked
 	for _, name := range state.CorruptObjects[:min(len(state.CorruptObjects), maxCorruptObjects)] {
-		s.corruptObjects[name] = &finding{foundAt: time.Now()}
+		s.corruptObjects[name] = &finding{details: state.ObjectDetails[name], foundAt: time.Now()}
 	}
-	s.metrics.objects.Set(float64(len(s.corruptObjects)))
+	for name, d := range state.CorruptPages {
+		s.corruptPages[name] = &finding{details: d, foundAt: time.Now()}
+	}
+	s.nextPage = state.NextPage
+	maps.Copy(s.passes, state.Passes)
+	s.metrics.objects.Set(float64(len(s.corruptObjects) + len(s.corruptPages)))
+	s.publishLostLocked()
 }
 
 func readState(path string) (savedState, error) {
@@ -69,11 +85,7 @@ func readState(path string) (savedState, error) {
 
 // save writes the state if it has changed. After a failure, the next recheck retries.
 func (s *Scrubber) save() {
-	s.mu.Lock()
-	unsaved := s.unsaved
-	state := savedState{Version: savedVersion, RoundStart: s.roundStart, LastChecked: s.lastChecked, CorruptObjects: slices.Sorted(maps.Keys(s.corruptObjects))}
-	s.unsaved = false
-	s.mu.Unlock()
+	state, unsaved := s.takeState()
 	if !unsaved || s.cfg.StatePath == "" {
 		return
 	}
@@ -87,4 +99,26 @@ func (s *Scrubber) save() {
 		s.unsaved = true
 		s.mu.Unlock()
 	}
+}
+
+// takeState returns a copy of the state if it has changed, and marks it as saved.
+func (s *Scrubber) takeState() (_ savedState, unsaved bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.unsaved {
+		return savedState{}, false
+	}
+	s.unsaved = false
+	return savedState{
+		Version: savedVersion, RoundStart: s.roundStart, LastChecked: s.lastChecked, CorruptObjects: slices.Sorted(maps.Keys(s.corruptObjects)),
+		ObjectDetails: detailsOf(s.corruptObjects), CorruptPages: detailsOf(s.corruptPages), NextPage: s.nextPage, Passes: maps.Clone(s.passes),
+	}, true
+}
+
+func detailsOf(findings map[string]*finding) map[string]details {
+	all := make(map[string]details, len(findings))
+	for name, f := range findings {
+		all[name] = f.details
+	}
+	return all
 }
