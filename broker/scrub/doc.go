@@ -5,6 +5,6 @@
 // A replica that is corrupt or differs from a majority is passed to Config.Repair, which rebuilds it from the others. A
 // corrupt object is reported in the log and in a metric, and is rebuilt if the local log still contains its records.
 //
-// A round also reads both copies of each page, and replaces a page that has lost one. The objects of sealed segments can
-// take years to read, so a separate pass checks them in the time between the rounds.
+// A round also reads both copies of each page, and replaces a page that has lost one. The objects of sealed segments
+// can take years to read, so a separate pass checks them in the time between the rounds.
 package scrub

@@ -130,7 +130,8 @@ func (s *Scrubber) findingsChangedLocked() {
 	s.metrics.objects.Set(float64(len(s.corruptObjects) + len(s.corruptPages)))
 }
 
-// longestWaiting returns the names of up to maxRecheckedObjects findings, starting with those that have waited the longest.
+// longestWaiting returns the names of up to maxRecheckedObjects findings, starting with those that have waited the
+// longest.
 func longestWaiting(findings map[string]*finding) []string {
 	names := slices.SortedFunc(maps.Keys(findings), func(a, b string) int {
 		return cmp.Compare(findings[a].lastRecheck, findings[b].lastRecheck)

@@ -63,8 +63,8 @@ func (s *Scrubber) readPage(ctx context.Context, p *fsm.Partition, ref *fsm.Segm
 	return entries, s.pacePage(ctx, ref.Object)
 }
 
-// sealedAt returns up to limit sealed segments with retained records that an object has at the given locations. The error
-// is errUnlocated if there is none, but one of the pages is lost.
+// sealedAt returns up to limit sealed segments with retained records that an object has at the given locations. The
+// error is errUnlocated if there is none, but one of the pages is lost.
 func (s *Scrubber) sealedAt(ctx context.Context, view *fsm.View, name string, locations []location, limit int) ([]sealedSegment, error) {
 	var (
 		found []sealedSegment
@@ -108,7 +108,8 @@ func (s *Scrubber) findWitness(ctx context.Context, view *fsm.View, name string)
 }
 
 // searchPages reads all pages that may list the given objects, whose known segments are gone. It replaces the locations
-// of the findings, and clears those that no page lists. That can take a page of every partition, so it is the last resort.
+// of the findings, and clears those that no page lists. That can take a page of every partition, so it is the last
+// resort.
 func (s *Scrubber) searchPages(ctx context.Context, view *fsm.View, names []string) {
 	wanted := make(map[uint32][]string) // by generation
 	found := make(map[string][]location)
@@ -158,8 +159,8 @@ func (s *Scrubber) searchPages(ctx context.Context, view *fsm.View, names []stri
 	}
 }
 
-// unsealForRepair unseals the known segments of a corrupt object, and adds them to its listing. It returns their number.
-// The janitor seals them again after a failed repair, so it unseals only if a repair has a chance.
+// unsealForRepair unseals the known segments of a corrupt object, and adds them to its listing. It returns their
+// number. The janitor seals them again after a failed repair, so it unseals only if a repair has a chance.
 func (s *Scrubber) unsealForRepair(ctx context.Context, view *fsm.View, name string, l *listing) (unsealed int, _ error) {
 	var locations []location
 	s.updateObject(name, func(f *finding) {

@@ -36,8 +36,8 @@ type pass struct {
 	failures int // the failed attempts to read the object at Next
 }
 
-// startPasses starts a pass for each led shard that has none. Passes that have ended start over once all have, so that a
-// short history is not read many times while a long one waits.
+// startPasses starts a pass for each led shard that has none. Passes that have ended start over once all have, so that
+// a short history is not read many times while a long one waits.
 func (s *Scrubber) startPasses() {
 	hosted, leads := make(map[uint32]bool), s.ledShards()
 	for _, r := range s.cfg.Replicas() {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -210,15 +209,9 @@ func (c *sealedCluster) read(name string) []byte {
 	return data
 }
 
-func (c *sealedCluster) requireFindings(want int, msg ...any) {
+func (c *sealedCluster) requireFindings(want int) {
 	c.t.Helper()
-	require.InDelta(c.t, want, testutil.ToFloat64(c.s.metrics.objects), 0, msg...)
+	require.InDelta(c.t, want, testutil.ToFloat64(c.s.metrics.objects), 0)
 }
 
 func (c *sealedCluster) timesLogged(text string) int { return strings.Count(c.logs.String(), text) }
-
-// testSealed runs a test on the virtual clock, with a cluster of five objects.
-func testSealed(t *testing.T, test func(t *testing.T, c *sealedCluster)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, newSealedCluster(t, 5)) })
-}

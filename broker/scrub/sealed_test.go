@@ -17,7 +17,8 @@ import (
 )
 
 func TestSharedSealedObjectIsReadOnce(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		pages := c.sealAll()
 		require.Equal(t, Progress{Enabled: true, TotalSegments: 8}, c.s.Progress())
 		c.s.round(t.Context())
@@ -39,7 +40,8 @@ func TestSharedSealedObjectIsReadOnce(t *testing.T) {
 }
 
 func TestUnknownProgressIsNotComplete(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		require.Zero(t, c.s.Progress().Ratio(), "no pass has ended")
 		c.seal(1, 0, 4)
 		c.replica.leader = false
@@ -58,7 +60,8 @@ func TestUnknownProgressIsNotComplete(t *testing.T) {
 
 // Each sealed object takes 25 minutes, and the interval is an hour.
 func TestPassYieldsToRoundsAndSurvivesRestarts(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		c.sealAll()
 		c.fail = func(op, name string) error {
 			if op == "HEAD" && name != c.objects[4] {
@@ -88,7 +91,8 @@ func TestPassYieldsToRoundsAndSurvivesRestarts(t *testing.T) {
 }
 
 func TestPassWaitsForStoreAndSkipsOnlyWhatKeepsFailing(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		c.sealAll()
 		c.fail = func(string, string) error { return object.ErrUnavailable }
 		for range 2 * maxAttempts {
@@ -111,7 +115,8 @@ func TestPassWaitsForStoreAndSkipsOnlyWhatKeepsFailing(t *testing.T) {
 }
 
 func TestObjectDeletedDuringPassIsNotReported(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		c.sealAll()
 		c.fail = func(_, name string) error {
 			if name != c.objects[1] {
@@ -139,7 +144,8 @@ func TestFindingOfSealedObjectStays(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testSealed(t, func(t *testing.T, c *sealedCluster) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newSealedCluster(t, 5)
 				restore := c.remove(c.objects[1])
 				find(c, c.objects[1])
 				require.False(t, c.View().ObjectKnown(c.objects[1]))
@@ -164,7 +170,8 @@ func TestFindingOfSealedObjectStays(t *testing.T) {
 }
 
 func TestFindingOutlivesItsLocations(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		pages := c.sealAll()
 		c.s.cfg.Replicas = func() []LocalReplica { return nil }
 		c.flipBit(c.objects[1])
@@ -185,10 +192,12 @@ func TestFindingOutlivesItsLocations(t *testing.T) {
 }
 
 func TestSealedObjectIsUnsealedAndRepaired(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		c.sealAll()
 		c.remove(c.objects[1])
 		calls := 0
+		//nolint:contextcheck // The fixture uses the test's context.
 		c.s.cfg.Rewrite = func(_ context.Context, _ uint32, name string, listed []*metav1.SegmentEntry) (int, error) {
 			if calls++; calls == 1 { // The janitor is faster.
 				c.seal(1, 1, 2)
@@ -213,7 +222,8 @@ func TestSealedObjectIsUnsealedAndRepaired(t *testing.T) {
 }
 
 func TestUnrepairableObjectIsUnsealedOnce(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		c.sealAll()
 		c.flipBit(c.objects[1])
 		c.scrubAll()
@@ -231,7 +241,8 @@ func TestUnrepairableObjectIsUnsealedOnce(t *testing.T) {
 }
 
 func TestLargeAuditLeavesCapacityForOtherFindings(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		pages := c.sealAll()
 		for i := range 100_000 {
 			c.s.ReportSealed(fmt.Sprintf("C/g1/0/x%d.seg", i/2), 1, int64(i))
@@ -248,7 +259,8 @@ func TestPageWithOneCopyIsReplaced(t *testing.T) {
 			"corrupt": (*sealedCluster).flipBit, "missing": func(c *sealedCluster, name string) { c.remove(name) },
 		} {
 			t.Run(fmt.Sprint(name, " copy ", i), func(t *testing.T) {
-				testSealed(t, func(t *testing.T, c *sealedCluster) {
+				synctest.Test(t, func(t *testing.T) {
+					c := newSealedCluster(t, 5)
 					pages := c.sealAll()
 					damage(c, page.Copies(pages[0])[i])
 					damage(c, page.Copies(pages[1])[i])
@@ -276,7 +288,8 @@ func TestLostPageIsNamedUntilResolved(t *testing.T) {
 		"topic deleted": func(c *sealedCluster, _ func()) { c.do(&metav1.DeleteTopic{Name: "t", Uuid: []byte(topicUUID)}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			testSealed(t, func(t *testing.T, c *sealedCluster) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newSealedCluster(t, 5)
 				lost := c.sealAll()[1]
 				c.flipBit(lost)
 				restore := c.remove(page.Copies(lost)[1])
@@ -320,7 +333,8 @@ func TestLostSeriesAreLimited(t *testing.T) {
 }
 
 func TestStateOfOlderReleaseIsLoaded(t *testing.T) {
-	testSealed(t, func(t *testing.T, c *sealedCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
 		c.s.save()
 		const state = `{"version":1,"round_began":"2000-01-01T00:00:00Z","damaged_objects":["C/g1/0/001.seg"]}`
 		require.NoError(t, os.WriteFile(c.s.cfg.StatePath, []byte(state), 0o600))
