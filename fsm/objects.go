@@ -87,15 +87,20 @@ func (m *mutation) dropObjects(c *metav1.DropObjects) *Rejection {
 			return r
 		}
 	}
+	unsealed := len(c.GetObjects()) == 1 && m.ProvesUnsealed(c.GetOrphanSegments())
 	for _, name := range c.GetObjects() {
 		if o, ok := m.objects.Get(name); ok {
+			if unsealed && o.isSplit() { // The segments belonged to a discarded reference.
+				o.sealed = 0
+				m.setObject(name, o)
+			}
 			if o.listed() {
 				continue
 			}
 			if m.deleteObject(name); o.inDoubt {
 				continue
 			}
-		} else if m.MayBeSealed(name) && (len(c.GetObjects()) > 1 || !m.provesUnsealed(c.GetOrphanSegments())) {
+		} else if m.MayBeSealed(name) && !unsealed {
 			continue
 		}
 		if _, ok := m.dropped.Get(name); !ok {
@@ -111,8 +116,8 @@ func (v *View) MayBeSealed(name string) bool {
 	return v.sealed.References > 0 && v.generations.Swept(name) && !IsPage(name) && !v.ObjectKnown(name)
 }
 
-// provesUnsealed reports whether the segments in an object's footer prove that none of them is sealed.
-func (v *View) provesUnsealed(segments []*metav1.SegmentEntry) bool {
+// ProvesUnsealed reports whether the segments in an object's footer prove that none of them is sealed.
+func (v *View) ProvesUnsealed(segments []*metav1.SegmentEntry) bool {
 	return len(segments) > 0 && !slices.ContainsFunc(segments, func(e *metav1.SegmentEntry) bool {
 		return len(v.ReferencesIn(e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset())) > 0
 	})

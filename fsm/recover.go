@@ -321,7 +321,8 @@ func (rb *rebuild) addNewTopics() {
 func (rb *rebuild) dropReplacedTopic(uuid [16]byte) {
 	t := rb.topics[uuid]
 	for _, id := range t.PartitionIDs {
-		rb.keepAll(rb.listedCandidates(rb.partitions[id]))
+		rb.queues.enqueueAs(Reference{PartitionID: id, DeletedMs: max(rb.in.TimeMs, 1), inDoubt: true}, rb.partitions[id].Segments)
+		rb.keepAll(slices.DeleteFunc(rb.listedCandidates(rb.partitions[id]), func(s *candidate) bool { return s.Sealed() }))
 		rb.keepAll(rb.found[id])
 		delete(rb.partitions, id)
 		delete(rb.found, id)

@@ -39,7 +39,7 @@ func (rb *rebuild) defect(name string) string {
 	case IsLost(name):
 		return "no object contains these offsets"
 	case !exists && IsPage(name):
-		return "both copies of the page that locates these offsets are corrupt or missing"
+		return "both copies of the page that locates these offsets are corrupt or missing; run streamhouse cluster rebuild-page"
 	case !exists:
 		return "the object is missing"
 	case uint64(max(o.SizeBytes, 0)) != rb.objectBytes(name):

@@ -8,7 +8,7 @@ import "slices"
 // mayBeSealed reports whether an object that the backup does not know may have a segment in one of its pages. The recovery
 // must then leave it unknown, because any record would contradict the reference count in the page.
 func (rb *rebuild) mayBeSealed(o *FoundObject) bool {
-	return rb.base.MayBeSealed(o.Name) && o.Footer != nil && !rb.base.provesUnsealed(FooterEntries(o.Footer))
+	return rb.base.MayBeSealed(o.Name) && o.Footer != nil && !rb.base.ProvesUnsealed(FooterEntries(o.Footer))
 }
 
 // dropUnderReferences removes the found segments that overlap a page reference of the partition.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 
 func init() {
 	declare((*mutation).unsealSegments, commandRules{level: FeatureLevelHistory})
+	declare((*mutation).discardReference, commandRules{level: FeatureLevelHistory})
 }
 
 // maxUnsealEntries limits the entries in a command, which then has about 150 kB.
@@ -132,8 +134,9 @@ func (m *mutation) unsealListed(ref *Reference, parts []Segment, entries []PageE
 // with the time at which its last records were deleted, so that the wait in the queue counts toward its grace period.
 func (m *mutation) unsealReleased(ref *Reference, parts []Segment, entries []PageEntry) {
 	for i := range entries {
-		name, o := entries[i].Object, m.withDeadBytes(m.takeFromPage(&entries[i]), ref.DeletedMs)
-		if o.releasedMs = max(o.releasedMs, ref.DeletedMs); o.listed() || o.inDoubt {
+		name, o := entries[i].Object, m.takeFromPage(&entries[i])
+		o.deadSinceMs, o.releasedMs = min(cmp.Or(o.deadSinceMs, ref.DeletedMs), ref.DeletedMs), max(o.releasedMs, ref.DeletedMs)
+		if o.inDoubt = o.inDoubt || ref.inDoubt; o.listed() || o.inDoubt {
 			m.setObject(name, o)
 			continue
 		}
@@ -144,9 +147,26 @@ func (m *mutation) unsealReleased(ref *Reference, parts []Segment, entries []Pag
 	var rest []Reference
 	for i := range parts {
 		if parts[i].Sealed() {
-			rest = append(rest, Reference{Segment: parts[i], PartitionID: ref.PartitionID, DeletedMs: ref.DeletedMs})
+			rest = append(rest, Reference{Segment: parts[i], PartitionID: ref.PartitionID, DeletedMs: ref.DeletedMs, inDoubt: ref.inDoubt})
 		}
 	}
+	m.replaceReleased(ref, rest)
+}
+
+// discardReference gives up on the entries of a released reference. An object that they shared with other segments keeps
+// too high a count of sealed ones, until dropObjects gets the proof of that.
+func (m *mutation) discardReference(c *metav1.DiscardReference) *Rejection {
+	refs := m.ReferencesIn(c.GetPartitionId(), c.GetBaseOffset(), c.GetBaseOffset()+1)
+	if len(refs) != 1 || refs[0].Object != c.GetPage() || refs[0].DeletedMs == 0 {
+		return wrongState("the release queue of partition id %d has no such reference to page %s", c.GetPartitionId(), quoteShort(c.GetPage()))
+	}
+	m.countReference(&refs[0].Segment, -1)
+	m.replaceReleased(&refs[0], nil)
+	return nil
+}
+
+// replaceReleased replaces a reference in its release queue.
+func (m *mutation) replaceReleased(ref *Reference, rest []Reference) {
 	queue, _ := m.released.Get(ref.PartitionID)
 	i := slices.IndexFunc(queue, func(r Reference) bool { return r.BaseOffset == ref.BaseOffset })
 	if queue = slices.Concat(queue[:i], rest, queue[i+1:]); len(queue) > 0 {
@@ -158,12 +178,19 @@ func (m *mutation) unsealReleased(ref *Reference, parts []Segment, entries []Pag
 
 // enqueue adds the page references among deleted segments to their partition's release queue.
 func (v *View) enqueue(partitionID uint64, deleted []Segment, nowMs int64) {
+	v.enqueueAs(Reference{PartitionID: partitionID, DeletedMs: max(nowMs, 1)}, deleted)
+}
+
+// enqueueAs is like enqueue, but takes everything except the segments from a template.
+func (v *View) enqueueAs(ref Reference, deleted []Segment) {
+	partitionID := ref.PartitionID
 	queue, _ := v.released.Get(partitionID)
 	n := len(queue)
 	queue = slices.Clip(queue)
 	for i := range deleted {
 		if deleted[i].Sealed() {
-			queue = append(queue, Reference{Segment: deleted[i], PartitionID: partitionID, DeletedMs: max(nowMs, 1)})
+			ref.Segment = deleted[i]
+			queue = append(queue, ref)
 		}
 	}
 	if len(queue) > n {

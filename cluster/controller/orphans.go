@@ -24,7 +24,9 @@ const maxKept = 100_000
 // findings describes a scan.
 type findings struct {
 	listing *inventory.Listing
-	// firstUnfinished is the oldest generation with an orphan that is too young to be examined.
+	// audited is false if too many pages were unreadable to call the listing compared with them.
+	audited bool
+	// firstUnfinished is the oldest generation with an orphan that is too young, or could not be examined.
 	firstUnfinished uint32
 	// readErr is the first failure to read a page or to examine an orphan.
 	readErr error
@@ -54,12 +56,11 @@ func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inve
 		return nil, err
 	}
 	view := j.cfg.Metadata.View()
-	sealed, err := listing.Compare(ctx, j.cfg.Bucket, view)
-	if j.charge(sealed.Requests); err != nil {
-		return nil, err
-	}
+	sealed := listing.Compare(ctx, j.cfg.Bucket, view)
+	j.charge(sealed.Requests)
 	j.reportMissing(before, view, listing, sealed)
-	found, orphans := &findings{listing: listing, firstUnfinished: math.MaxUint32}, make(map[string]object.Attributes)
+	found := &findings{listing: listing, audited: !sealed.GaveUp(), firstUnfinished: math.MaxUint32}
+	orphans := make(map[string]object.Attributes)
 	for name, a := range listing.All() {
 		switch {
 		case view.ObjectKnown(name) || sealed.MayHave(name):
@@ -72,32 +73,36 @@ func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inve
 	var unneeded, kept []string
 	unneeded, kept, found.readErr = j.classifyOrphans(ctx, view, orphans, listing)
 	j.noteKept(listing, kept)
+	for name := range j.orphanReads.failedIn {
+		found.firstUnfinished = min(found.firstUnfinished, fsm.GenerationOf(name))
+	}
 	found.readErr = cmp.Or(sealed.Err, found.readErr, j.dropUnderPages(ctx, view, orphans, unneeded))
 	return found, j.drop(ctx, slices.DeleteFunc(unneeded, view.MayBeSealed))
 }
 
 // dropUnderPages marks the unneeded orphans that the metadata cannot tell from sealed objects. It unseals the entries for
 // their offsets, and passes their footers along, so that the state machine can see for itself that they are not listed.
-func (j *janitor) dropUnderPages(ctx context.Context, view *fsm.View, orphans map[string]object.Attributes, unneeded []string) error {
+func (j *janitor) dropUnderPages(ctx context.Context, view *fsm.View, orphans map[string]object.Attributes, unneeded []string) (err error) {
 	for _, name := range unneeded {
-		if !view.MayBeSealed(name) {
-			continue
+		if view.MayBeSealed(name) && ctx.Err() == nil {
+			err = cmp.Or(err, j.dropWithProof(ctx, orphans[name]))
 		}
-		footer, err := j.footerOf(ctx, orphans[name])
-		if err != nil {
-			return err
-		}
-		entries := fsm.FooterEntries(footer)
-		for _, e := range entries {
-			if err := j.cfg.History.Unseal(ctx, e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset()); err != nil {
-				return err
-			}
-		}
-		if err := j.mark(ctx, &metav1.DropObjects{Objects: []string{name}, OrphanSegments: entries}); err != nil {
+	}
+	return err
+}
+
+func (j *janitor) dropWithProof(ctx context.Context, o object.Attributes) error {
+	footer, err := j.footerOf(ctx, o)
+	if err != nil {
+		return err
+	}
+	entries := fsm.FooterEntries(footer)
+	for _, e := range entries {
+		if err := j.cfg.History.Unseal(ctx, e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset()); err != nil {
 			return err
 		}
 	}
-	return nil
+	return j.mark(ctx, &metav1.DropObjects{Objects: []string{o.Name}, OrphanSegments: entries})
 }
 
 // noteKept replaces the kept orphans in the directories of a listing.

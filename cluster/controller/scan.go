@@ -22,6 +22,9 @@ const (
 	// minAuditPass is the least time between the end of one pass of the audit and the start of the next, in generation
 	// intervals. It keeps a cluster of moderate size from spending all of scanRequests.
 	minAuditPass = 24
+	// maxSweepDelay is the number of generations for which an orphan that is not examined yet holds up the sweep. It is then
+	// left to the audit, because nothing is sealed in the meantime.
+	maxSweepDelay = 3
 )
 
 // scanRecent lists the unswept generations or the whole cluster, drops the orphans, and sweeps the closed generations.
@@ -40,12 +43,13 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 	}
 	j.writeTimes.Sweep()
 	j.lastListedAt = now
-	if err := j.sweep(ctx, min(before.Generations().FirstOpen(), found.firstUnfinished)); err != nil {
+	closed := before.Generations().FirstOpen()
+	if err := j.sweep(ctx, min(closed, max(found.firstUnfinished, closed-min(closed, maxSweepDelay)))); err != nil {
 		return err
 	}
 	// Each command causes a backup, so an idle cluster records only some of its passes.
 	g := j.cfg.Metadata.View().Generations()
-	if found.listing.Complete() && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() >= time.Hour {
+	if found.listing.Complete() && found.audited && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() >= time.Hour {
 		if err := j.noteAudit(ctx, 0); err != nil {
 			return err
 		}
@@ -67,6 +71,9 @@ func (j *janitor) audit(ctx context.Context) error {
 	})
 	if err != nil {
 		return err
+	}
+	if !found.audited {
+		return found.readErr
 	}
 	next := found.listing.Last + 1
 	if next > last {

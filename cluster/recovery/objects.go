@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +22,9 @@ const (
 	DefaultAuditObjects = 10_000_000
 	// maxMissing limits the sealed segments that a recovery unseals because their objects are missing.
 	maxMissing = 100_000
+	// lookahead is a week of generations. The bucket may have lost the newest backups, and an idle cluster leaves
+	// generations empty.
+	lookahead = 7 * 24
 	// headConcurrency is how many objects are looked up concurrently.
 	headConcurrency = 64
 	// listConcurrency is how many directories are listed concurrently.
@@ -50,7 +52,8 @@ type search struct {
 
 func newSearch(b object.Bucket, c Cluster, base *fsm.View, baseOutdated bool) *search {
 	return &search{
-		bucket: b, lister: inventory.Lister{Bucket: b, ClusterID: c.ID, Parallel: listConcurrency, BatchObjects: c.BatchObjects}, base: base,
+		lister: inventory.Lister{Bucket: b, ClusterID: c.ID, Parallel: listConcurrency, Lookahead: lookahead, BatchObjects: c.BatchObjects},
+		bucket: b, base: base,
 		baseOutdated: baseOutdated, found: make(map[string]object.Attributes), lostPages: make(map[string]bool),
 	}
 }
@@ -94,9 +97,9 @@ func (s *search) add(ctx context.Context, l *inventory.Listing) error {
 		maps.Copy(s.found, maps.Collect(l.All()))
 		return nil
 	}
-	sealed, err := l.Compare(ctx, s.bucket, s.base)
-	if err = cmp.Or(err, sealed.Err); err != nil {
-		return err
+	sealed := l.Compare(ctx, s.bucket, s.base)
+	if sealed.Err != nil {
+		return sealed.Err
 	}
 	for name, a := range l.All() {
 		if s.base.ObjectKnown(name) || !sealed.MayHave(name) {

@@ -92,8 +92,8 @@ type cluster struct {
 	t      *testing.T
 	meta   *metadata
 	bucket *object.Memory
-	// pageEntries and batchObjects take effect at the next start.
-	pageEntries, batchObjects int
+	// These take effect at the next start.
+	pageEntries, batchObjects, maxInFlight int
 	// hook sees the requests of the background tasks, and can fail them.
 	hook atomic.Pointer[func(op, name string) error]
 
@@ -142,7 +142,7 @@ func (c *cluster) start() {
 	ctl := controller.New(controller.Config{
 		NodeID: "n1", Metadata: c.meta, Gossip: c.meta, Peers: c.meta, Bucket: c.bucket, LastBackup: backups.LastBackup,
 		ObjectGrace: grace, GenerationInterval: generationInterval, BatchObjects: c.batchObjects, Pages: pages, Registerer: c.registry,
-		History:     history.New(history.Config{Editor: c.editor(), Policy: policy, PageEntries: c.pageEntries, Registerer: c.registry}),
+		History:     c.newKeeper(policy),
 		OnMissing:   func(name string, _ uint64, _ int64) { c.missing.Store(name, true) },
 		UpgradeHeld: func(context.Context) (bool, error) { return true, nil },
 	})
@@ -162,6 +162,10 @@ func (c *cluster) start() {
 		wg.Wait()
 		pages.Close()
 	}
+}
+
+func (c *cluster) newKeeper(policy merge.Policy) *history.Keeper {
+	return history.New(history.Config{Editor: c.editor(), Policy: policy, PageEntries: c.pageEntries, MaxInFlight: c.maxInFlight})
 }
 
 func (c *cluster) editor() history.Editor { return history.Editor{Metadata: c.meta, Bucket: c.bucket} }

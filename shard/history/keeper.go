@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/page"
 )
@@ -38,6 +37,8 @@ type Config struct {
 	Policy merge.Policy
 	// PageEntries is the number of entries in a full page. It must be between 2 and fsm.MaxPageEntries.
 	PageEntries int
+	// MaxInFlight replaces MaxReleasesInFlight if it is not 0.
+	MaxInFlight int
 	// OnDamaged is called with the name of a page whose copies are both corrupt or missing. It may be nil.
 	OnDamaged func(name string)
 	// Logger and Registerer may be nil.
@@ -53,8 +54,9 @@ type Keeper struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	deletionTimes storedtime.Corrector[uint64] // by partition id
-	wasSplit      map[string]bool              // the objects that were split in the previous round
+	deletions  map[int64]deletion // by their stored times
+	observedMs int64              // when deletions was updated
+	wasSplit   map[string]bool    // the objects that were split in the previous round
 
 	mu       sync.Mutex
 	failures map[string]failure // by the name of a page or an object
@@ -66,6 +68,7 @@ type failure struct{ since, retryAt time.Time }
 
 // New returns a Keeper.
 func New(cfg Config) *Keeper {
+	cfg.MaxInFlight = cmp.Or(cfg.MaxInFlight, MaxReleasesInFlight)
 	return &Keeper{
 		Editor: cfg.Editor, cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "history"),
 		metrics: newMetrics(cfg.Registerer), failures: make(map[string]failure),
@@ -81,7 +84,6 @@ func (k *Keeper) Round(ctx context.Context) (markedObjects int, err error) {
 	if k.Metadata.View().Generations().FirstUnswept == 0 {
 		return 0, nil
 	}
-	k.deletionTimes.Sweep()
 	k.marked = 0
 	maps.DeleteFunc(k.failures, func(_ string, f failure) bool { return time.Since(f.retryAt) > maxRetryDelay })
 	for _, step := range []func(context.Context, *fsm.View) error{k.finishTrims, k.release, k.unsealSplit, k.unsealCompacted, k.sealSettled} {
@@ -90,7 +92,8 @@ func (k *Keeper) Round(ctx context.Context) (markedObjects int, err error) {
 	return k.marked, err
 }
 
-// task is a piece of work that depends on the named page or object.
+// task is a piece of work that depends on the named page or object. All uploads of pages have the empty name, because
+// they fail together.
 type task struct {
 	name string
 	do   func(context.Context) error
@@ -130,19 +133,27 @@ func (k *Keeper) run(ctx context.Context, tasks []task) error {
 			k.mu.Lock()
 			defer k.mu.Unlock()
 			if err == nil {
-				delete(k.failures, name)
+				if name == "" || fsm.IsPage(name) { // An object also fails if its footer was read in vain.
+					delete(k.failures, name)
+				}
 				return nil
 			}
 			failures++
-			k.failLocked(name)
+			k.metrics.errors.Inc()
+			k.delayLocked(name)
 			return err
 		})
 	}
 	return eg.Wait()
 }
 
-func (k *Keeper) failLocked(name string) {
-	k.metrics.errors.Inc()
+func (k *Keeper) delay(name string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.delayLocked(name)
+}
+
+func (k *Keeper) delayLocked(name string) {
 	now := time.Now()
 	since := cmp.Or(k.failures[name].since, now)
 	k.failures[name] = failure{since, now.Add(min(now.Sub(since), maxRetryDelay))}
@@ -160,11 +171,16 @@ func (k *Keeper) unsealTask(ref fsm.Reference, why string, wanted func(entries [
 	return task{ref.Object, func(ctx context.Context) error {
 		done, err := k.unseal(ctx, &ref, k.batchEntries(), wanted)
 		k.metrics.unsealed.WithLabelValues(why).Add(float64(done.entries))
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.marked += done.markedObjects; err != nil {
+		k.countMarked(done.markedObjects)
+		if err != nil {
 			return fmt.Errorf("partition id %d: %w", ref.PartitionID, err)
 		}
 		return nil
 	}}
+}
+
+func (k *Keeper) countMarked(objects int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.marked += objects
 }

@@ -130,33 +130,6 @@ func TestRetentionStopsAtASealedRecordThatWaitsInAQueue(t *testing.T) {
 	})
 }
 
-func TestDeletionKeepsItsDeadline(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		objects := c.uploadSealed(c.createTopic("t", 2, nil)...)
-		c.deleteTopic("t")
-		c.run(grace - time.Second)
-		require.Subset(t, slices.Collect(maps.Keys(c.stored())), objects, "the grace period has not ended")
-		c.run(4 * time.Second) // A round of the janitor, a backup, and another round.
-		for _, name := range objects {
-			require.False(t, c.stored()[name], "the wait in the release queue must count toward the grace period")
-		}
-	})
-}
-
-func TestDeletedRecordsArePurgedFromSealedObjects(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		kept := c.createTopic("kept", 1, nil)[0]
-		objects := c.uploadSealed(kept, c.createTopic("deleted", 1, nil)[0])
-		c.deleteTopic("deleted")
-		c.run(settleTime)
-		for _, name := range objects {
-			require.False(t, c.stored()[name])
-		}
-		require.EqualValues(t, 14*segmentRecords, c.partition(kept).UploadedEnd)
-		require.Zero(t, c.partition(kept).LogStart)
-	})
-}
-
 func TestSplitObjectWithoutFooterIsUnsealed(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		ids := c.createTopic("t", 2, nil)
@@ -205,17 +178,6 @@ func TestLostPageKeepsItsObjects(t *testing.T) {
 	})
 }
 
-func TestRecoveryReportsMissingSealedObject(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		objects := c.uploadSealed(c.createTopic("t", 1, nil)...)
-		c.remove(objects[1])
-		c.batchObjects = 2
-		require.Equal(t, []string{objects[1]}, c.plan(0).Report.Missing())
-		require.Zero(t, c.plan(0).Unaudited)
-		require.Equal(t, len(objects)-1, c.plan(0).Objects)
-	})
-}
-
 func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		id := c.createTopic("t", 1, nil)[0]
@@ -242,13 +204,12 @@ func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
 	})
 }
 
-func TestUnreadablePageStopsNothingElse(t *testing.T) {
+func TestUnreadablePagesStopNothingElse(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
-		id := c.createTopic("archived", 1, nil)[0]
-		objects := c.uploadSealed(id)
-		denied := c.partition(id).Segments[0].Object
+		objects := c.uploadSealed(c.createTopic("archived", 12, nil)...)
+		before := c.meta.View()
 		c.hook.Store(new(func(op, name string) error {
-			if op == "GET" && strings.HasPrefix(name, denied) {
+			if name, ok := page.Of(name); op == "GET" && ok && before.ObjectListed(name) {
 				return object.ErrDenied
 			}
 			return nil

@@ -70,6 +70,7 @@ func newModel(t *testing.T, seed uint64) *model {
 		entries: make(map[referenceKey][]fsm.PageEntry), committed: make(map[string]bool),
 	}
 	m.pageEntries, m.batchObjects = 2+m.random.IntN(7), []int{0, 10}[seed%2]
+	m.maxInFlight = []int{0, 0, 20}[seed%3]
 	for range 3 {
 		m.addTopic()
 	}

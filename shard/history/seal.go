@@ -24,12 +24,13 @@ func (k *Keeper) sealSettled(ctx context.Context, view *fsm.View) error {
 	})
 	var tasks []task
 	for t := range view.Topics() {
-		if _, compacts := t.CompactionConfig(); compacts {
+		_, compacts := t.CompactionConfig()
+		if compacts && (view.Sealed().References == 0 || !merge.TooLargeToUnseal(view, t)) {
 			continue
 		}
 		for _, id := range t.PartitionIDs {
 			p, _ := view.Partition(id)
-			if len(p.Segments) < 3 {
+			if len(p.Segments) < 3 || compacts && !p.HasSealed() {
 				continue
 			}
 			settled := k.settled(view, t, p, now.UnixMilli())

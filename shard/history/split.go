@@ -9,103 +9,115 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-// referenceSet collects page references. It is safe for concurrent use.
-type referenceSet struct {
-	mu   sync.Mutex
-	refs []fsm.Reference
-}
+// splitSearch collects the entries that the split objects of one round need. It is safe for concurrent use.
+type splitSearch struct {
+	view *fsm.View
 
-func (s *referenceSet) add(refs ...fsm.Reference) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.refs = append(s.refs, refs...)
-}
-
-// distinct returns each reference once, in the order of partitions and offsets.
-func (s *referenceSet) distinct() []fsm.Reference {
-	slices.SortFunc(s.refs, func(a, b fsm.Reference) int {
-		return cmp.Or(cmp.Compare(a.PartitionID, b.PartitionID), cmp.Compare(a.BaseOffset, b.BaseOffset))
-	})
-	return slices.Compact(s.refs)
+	mu sync.Mutex
+	// wanted holds the offset ranges to unseal. Copies of one reference are equal, because they share their summary.
+	wanted map[fsm.Reference][][2]int64
+	// footers holds the entries of each object's footer, or nil if the footer is corrupt or missing.
+	footers map[string][]*metav1.SegmentEntry
 }
 
 // unsealSplit unseals the remaining segments of the objects that have lost one, so that they can be purged. An object's
 // footer tells where those are. An object first waits for one round, in which a deletion often releases the rest of it.
 func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
-	var (
-		found         referenceSet
-		withoutFooter sync.Map
-		tasks         []task
-	)
+	s := &splitSearch{view: view, wanted: make(map[fsm.Reference][][2]int64), footers: make(map[string][]*metav1.SegmentEntry)}
+	var tasks []task
 	split := make(map[string]bool)
 	for name := range view.SplitObjects() {
-		if split[name] = true; !k.wasSplit[name] {
-			continue
+		if split[name] = true; k.wasSplit[name] {
+			tasks = append(tasks, task{name, func(ctx context.Context) error { return s.readFooter(ctx, k.Bucket, name) }})
 		}
-		tasks = append(tasks, task{name, func(ctx context.Context) error {
-			refs, err := k.referencesInFooter(ctx, view, name)
-			if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, object.ErrNotFound) {
-				withoutFooter.Store(name, true)
-			}
-			found.add(refs...)
-			return err
-		}})
 	}
-	due := k.wasSplit
 	k.wasSplit = split
 	err := k.run(ctx, tasks)
-	unreadable := make(map[string]bool)
-	for name := range withoutFooter.Range {
-		unreadable[name.(string)] = true
-	}
-	err = cmp.Or(err, k.searchPages(ctx, view, unreadable, &found))
+	err = cmp.Or(err, s.searchPages(ctx, k.Bucket))
 	tasks = nil
-	for _, ref := range found.distinct() {
-		tasks = append(tasks, k.unsealTask(ref, forPurge, func(entries []fsm.PageEntry, i int) bool { return due[entries[i].Object] }))
+	for _, ref := range slices.SortedFunc(maps.Keys(s.wanted), func(a, b fsm.Reference) int {
+		return cmp.Or(cmp.Compare(a.PartitionID, b.PartitionID), cmp.Compare(a.BaseOffset, b.BaseOffset))
+	}) {
+		tasks = append(tasks, k.unsealTask(ref, forPurge, func(entries []fsm.PageEntry, i int) bool {
+			return slices.ContainsFunc(s.wanted[ref], func(r [2]int64) bool { return entries[i].EndOffset > r[0] && entries[i].BaseOffset < r[1] })
+		}))
 	}
-	return cmp.Or(err, k.run(ctx, tasks))
+	err = cmp.Or(err, k.run(ctx, tasks))
+	return cmp.Or(err, k.finishSplit(ctx, s.footers))
 }
 
-// referencesInFooter returns the references that overlap the segments of an object.
-func (k *Keeper) referencesInFooter(ctx context.Context, view *fsm.View, name string) (refs []fsm.Reference, _ error) {
+// finishSplit handles the objects that are still split. If a page is in the way, the object waits like that page. Otherwise
+// it counts segments of a discarded reference, and its footer proves that to the state machine.
+func (k *Keeper) finishSplit(ctx context.Context, footers map[string][]*metav1.SegmentEntry) error {
+	view := k.Metadata.View()
+	var tasks []task
+	for _, name := range slices.Sorted(maps.Keys(footers)) {
+		switch {
+		case !view.ObjectHasSealed(name):
+		case view.ProvesUnsealed(footers[name]):
+			tasks = append(tasks, task{name, func(ctx context.Context) error {
+				res, err := k.propose(ctx, fsm.NewCommand(&metav1.DropObjects{
+					Objects: []string{name}, OrphanSegments: footers[name], TimeMs: time.Now().UnixMilli(),
+				}))
+				k.countMarked(len(res.GetDropped()))
+				return err
+			}})
+		default:
+			k.delay(name)
+		}
+	}
+	return k.run(ctx, tasks)
+}
+
+func (s *splitSearch) readFooter(ctx context.Context, b object.Getter, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	sizeBytes, _ := view.ObjectBytes(name)
-	footer, err := segment.ReadFooter(ctx, object.RangeReader{Getter: k.Bucket}, name, int64(sizeBytes))
+	sizeBytes, _ := s.view.ObjectBytes(name)
+	footer, err := segment.ReadFooter(ctx, object.RangeReader{Getter: b}, name, int64(sizeBytes))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, object.ErrNotFound) {
+		s.footers[name] = nil
+	}
 	if err != nil {
-		return nil, fmt.Errorf("find the sealed segments of object %s: %w", name, err)
+		return fmt.Errorf("find the sealed segments of object %s: %w", name, err)
 	}
-	for _, e := range fsm.FooterEntries(footer) {
-		refs = append(refs, view.ReferencesIn(e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset())...)
+	s.footers[name] = fsm.FooterEntries(footer)
+	for _, e := range s.footers[name] {
+		for _, ref := range s.view.ReferencesIn(e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset()) {
+			s.wanted[ref] = append(s.wanted[ref], [2]int64{e.GetBaseOffset(), e.GetEndOffset()})
+		}
 	}
-	if len(refs) == 0 { // A recovery has left the rest of the object to the operator.
-		return nil, fmt.Errorf("object %s has sealed segments, but no page reference covers their offsets", name)
-	}
-	return refs, nil
+	return nil
 }
 
-// searchPages finds the references to objects whose footers cannot be read, in all pages of their generations.
-func (k *Keeper) searchPages(ctx context.Context, view *fsm.View, objects map[string]bool, found *referenceSet) error {
-	if len(objects) == 0 {
-		return nil
-	}
+// searchPages finds the entries of the objects whose footers cannot be read, in all pages of their generations.
+func (s *splitSearch) searchPages(ctx context.Context, b object.Getter) error {
 	first, last := uint32(math.MaxUint32), uint32(0)
-	for name := range maps.Keys(objects) {
-		first, last = min(first, fsm.GenerationOf(name)), max(last, fsm.GenerationOf(name))
+	for name, footer := range s.footers {
+		if footer == nil {
+			first, last = min(first, fsm.GenerationOf(name)), max(last, fsm.GenerationOf(name))
+		}
+	}
+	if first > last {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
-	unread, err := inventory.ReadPages(ctx, k.Bucket, view, first, last, func(ref *fsm.Reference, entries []fsm.PageEntry) {
-		if slices.ContainsFunc(entries, func(e fsm.PageEntry) bool { return objects[e.Object] }) {
-			found.add(*ref)
+	return inventory.ReadPages(ctx, b, s.view, first, last, func(ref *fsm.Reference, entries []fsm.PageEntry) {
+		for i := range entries {
+			if footer, ok := s.footers[entries[i].Object]; ok && footer == nil {
+				s.wanted[*ref] = append(s.wanted[*ref], [2]int64{entries[i].BaseOffset, entries[i].EndOffset})
+			}
 		}
-	})
-	return cmp.Or(err, unread.Err)
+	}).Err
 }

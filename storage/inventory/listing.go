@@ -93,6 +93,8 @@ type Lister struct {
 	ClusterID string
 	// Parallel is the number of directories that are listed concurrently. The default is 1.
 	Parallel int
+	// Lookahead is how many empty generations Unswept lists beyond the first.
+	Lookahead uint32
 	// BatchObjects replaces the constant of that name if it is not 0.
 	BatchObjects int
 }
@@ -112,21 +114,22 @@ func (ls Lister) All(ctx context.Context, first Directory) (*Listing, error) {
 }
 
 // Unswept lists the generations that are not swept. The metadata may be a backup, so it continues beyond the newest
-// generation until one is empty.
+// generation until more than Lookahead in a row are empty.
 func (ls Lister) Unswept(ctx context.Context, g fsm.Generations) (*Listing, error) {
 	if g.FirstUnswept == 0 {
 		return ls.All(ctx, 0)
 	}
 	l := newListing(FirstOf(g.FirstUnswept), lastDirectory)
-	for generation := g.FirstUnswept; ; generation++ {
+	for generation, last := g.FirstUnswept, g.Newest; generation <= last+1+ls.Lookahead; generation++ {
 		before := len(l.Objects) + len(l.Pages)
 		if err := ls.walk(ctx, FirstOf(generation).prefix(ls.ClusterID), l, new(sync.Mutex), nil); err != nil {
 			return nil, err
 		}
-		if generation > g.Newest && len(l.Objects)+len(l.Pages) == before {
-			return l, nil
+		if len(l.Objects)+len(l.Pages) > before {
+			last = max(last, generation)
 		}
 	}
+	return l, nil
 }
 
 // Batch lists consecutive directories, starting at from, until it has listed to or the batch is full. It goes backward

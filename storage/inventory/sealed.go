@@ -16,6 +16,8 @@ import (
 const (
 	// parallelPages is the number of pages that are read concurrently.
 	parallelPages = 16
+	// maxFailures is the number of failed downloads after which the whole store may be failing.
+	maxFailures = 16
 	// maxMissing limits the missing segments that one comparison returns.
 	maxMissing = 100_000
 )
@@ -28,23 +30,31 @@ type Unread struct {
 	Err error
 }
 
+// GaveUp reports whether so many downloads have failed that the other pages were not even tried.
+func (u *Unread) GaveUp() bool { return len(u.Failed) > maxFailures }
+
 // ReadPages calls visit with the entries of each reference that may have objects of the generations from first to last. It
-// does not call visit concurrently. It fails only if so many downloads do that the whole store may be failing.
+// does not call visit concurrently.
 func ReadPages(
 	ctx context.Context, b object.Getter, view *fsm.View, first, last uint32, visit func(*fsm.Reference, []fsm.PageEntry),
-) (unread Unread, _ error) {
-	var mu sync.Mutex // guards unread and visit
-	eg, egCtx := errgroup.WithContext(ctx)
+) (unread Unread) {
+	var (
+		mu sync.Mutex // guards unread and visit
+		eg errgroup.Group
+	)
 	eg.SetLimit(parallelPages)
 	for ref := range view.References() {
 		if ref.Page.LastGeneration < first || ref.Page.FirstGeneration > last {
 			continue
 		}
 		eg.Go(func() error {
-			if err := egCtx.Err(); err != nil {
-				return err
+			mu.Lock()
+			gaveUp, err := unread.GaveUp(), unread.Err
+			mu.Unlock()
+			var entries []fsm.PageEntry
+			if !gaveUp {
+				entries, err = page.Read(ctx, b, &ref)
 			}
-			entries, err := page.Read(egCtx, b, &ref)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -52,16 +62,14 @@ func ReadPages(
 				visit(&ref, entries)
 			case page.Damaged(err):
 				unread.Lost = append(unread.Lost, ref)
-			case len(unread.Failed) < parallelPages:
-				unread.Failed, unread.Err = append(unread.Failed, ref), cmp.Or(unread.Err, err)
 			default:
-				return err
+				unread.Failed, unread.Err = append(unread.Failed, ref), cmp.Or(unread.Err, err)
 			}
 			return nil
 		})
 	}
-	err := eg.Wait()
-	return unread, err
+	_ = eg.Wait() // The errors are in the result.
+	return unread
 }
 
 // MissingSegment is a sealed segment with retained records, whose object is missing or has the wrong size.
@@ -86,10 +94,9 @@ type Sealed struct {
 }
 
 // Compare reads the pages that may have entries for the listing's directories. The view must be newer than the listing.
-func (l *Listing) Compare(ctx context.Context, b object.Getter, view *fsm.View) (*Sealed, error) {
+func (l *Listing) Compare(ctx context.Context, b object.Getter, view *fsm.View) *Sealed {
 	s := &Sealed{view: view, names: make(map[string]struct{})}
-	var err error
-	s.Unread, err = ReadPages(ctx, b, view, l.First.Generation(), l.Last.Generation(), func(ref *fsm.Reference, entries []fsm.PageEntry) {
+	s.Unread = ReadPages(ctx, b, view, l.First.Generation(), l.Last.Generation(), func(ref *fsm.Reference, entries []fsm.PageEntry) {
 		s.Requests++
 		p, _ := view.Partition(ref.PartitionID)
 		for i := range entries {
@@ -109,7 +116,7 @@ func (l *Listing) Compare(ctx context.Context, b object.Getter, view *fsm.View) 
 			}
 		}
 	})
-	return s, err
+	return s
 }
 
 // MayHave reports whether an object of the listing has a sealed segment, or may have one in an unread page.

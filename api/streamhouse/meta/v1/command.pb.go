@@ -137,6 +137,7 @@ type Command struct {
 	//	*Command_NoteAudit
 	//	*Command_SealSegments
 	//	*Command_UnsealSegments
+	//	*Command_DiscardReference
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -575,6 +576,15 @@ func (x *Command) GetUnsealSegments() *UnsealSegments {
 	return nil
 }
 
+func (x *Command) GetDiscardReference() *DiscardReference {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DiscardReference); ok {
+			return x.DiscardReference
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -755,6 +765,10 @@ type Command_UnsealSegments struct {
 	UnsealSegments *UnsealSegments `protobuf:"bytes,47,opt,name=unseal_segments,json=unsealSegments,proto3,oneof"`
 }
 
+type Command_DiscardReference struct {
+	DiscardReference *DiscardReference `protobuf:"bytes,48,opt,name=discard_reference,json=discardReference,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -842,6 +856,8 @@ func (*Command_NoteAudit) isCommand_Command() {}
 func (*Command_SealSegments) isCommand_Command() {}
 
 func (*Command_UnsealSegments) isCommand_Command() {}
+
+func (*Command_DiscardReference) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -2257,7 +2273,8 @@ type DropObjects struct {
 	Objects []string               `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	TimeMs  int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// The segments in the object's footer, if the command names only one object. From feature level 19, an unknown object
-	// of a swept generation is skipped unless they prove that it is not sealed.
+	// of a swept generation is skipped unless they prove that it is not sealed. For a known object, such a proof corrects
+	// its number of sealed segments.
 	OrphanSegments []*SegmentEntry `protobuf:"bytes,3,rep,name=orphan_segments,json=orphanSegments,proto3" json:"orphan_segments,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2760,7 +2777,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\x87\x1a\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xdd\x1a\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2815,7 +2832,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"note_audit\x18- \x01(\v2\x1e.streamhouse.meta.v1.NoteAuditH\x00R\tnoteAudit\x12H\n" +
 	"\rseal_segments\x18. \x01(\v2!.streamhouse.meta.v1.SealSegmentsH\x00R\fsealSegments\x12N\n" +
-	"\x0funseal_segments\x18/ \x01(\v2#.streamhouse.meta.v1.UnsealSegmentsH\x00R\x0eunsealSegmentsB\t\n" +
+	"\x0funseal_segments\x18/ \x01(\v2#.streamhouse.meta.v1.UnsealSegmentsH\x00R\x0eunsealSegments\x12T\n" +
+	"\x11discard_reference\x180 \x01(\v2%.streamhouse.meta.v1.DiscardReferenceH\x00R\x10discardReferenceB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -3057,10 +3075,11 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*NoteAudit)(nil),           // 49: streamhouse.meta.v1.NoteAudit
 	(*SealSegments)(nil),        // 50: streamhouse.meta.v1.SealSegments
 	(*UnsealSegments)(nil),      // 51: streamhouse.meta.v1.UnsealSegments
-	(NodeState)(0),              // 52: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 53: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 54: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 55: streamhouse.meta.v1.SegmentEntry
+	(*DiscardReference)(nil),    // 52: streamhouse.meta.v1.DiscardReference
+	(NodeState)(0),              // 53: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 54: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 55: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 56: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -3107,29 +3126,30 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	49, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
 	50, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
 	51, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
-	1,  // 44: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	38, // 45: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	29, // 46: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	52, // 47: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	53, // 48: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	53, // 49: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	54, // 50: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	30, // 51: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	31, // 52: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	55, // 53: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	55, // 54: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	55, // 55: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	55, // 56: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	32, // 57: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	38, // 58: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	28, // 59: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 60: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	27, // 61: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	52, // 44: streamhouse.meta.v1.Command.discard_reference:type_name -> streamhouse.meta.v1.DiscardReference
+	1,  // 45: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	38, // 46: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	29, // 47: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	53, // 48: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	54, // 49: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	54, // 50: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	55, // 51: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	30, // 52: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	31, // 53: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	56, // 54: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	56, // 55: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	56, // 56: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	56, // 57: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	32, // 58: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	38, // 59: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 60: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 61: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	27, // 62: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -3189,6 +3209,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_NoteAudit)(nil),
 		(*Command_SealSegments)(nil),
 		(*Command_UnsealSegments)(nil),
+		(*Command_DiscardReference)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

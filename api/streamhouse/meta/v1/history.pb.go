@@ -351,6 +351,67 @@ func (x *UnsealSegments) GetAfter() *SegmentRef {
 	return nil
 }
 
+// DiscardReference removes a reference from a release queue without releasing its entries, because its page is lost.
+type DiscardReference struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId   uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	Page          string                 `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"`
+	BaseOffset    int64                  `protobuf:"varint,3,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscardReference) Reset() {
+	*x = DiscardReference{}
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscardReference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscardReference) ProtoMessage() {}
+
+func (x *DiscardReference) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscardReference.ProtoReflect.Descriptor instead.
+func (*DiscardReference) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DiscardReference) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *DiscardReference) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
+}
+
+func (x *DiscardReference) GetBaseOffset() int64 {
+	if x != nil {
+		return x.BaseOffset
+	}
+	return 0
+}
+
 // PageHeader is the first message of a page. The other messages are PageEntry.
 type PageHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -361,7 +422,7 @@ type PageHeader struct {
 
 func (x *PageHeader) Reset() {
 	*x = PageHeader{}
-	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -373,7 +434,7 @@ func (x *PageHeader) String() string {
 func (*PageHeader) ProtoMessage() {}
 
 func (x *PageHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -386,7 +447,7 @@ func (x *PageHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageHeader.ProtoReflect.Descriptor instead.
 func (*PageHeader) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PageHeader) GetPartitionId() uint64 {
@@ -409,7 +470,7 @@ type PageEntry struct {
 
 func (x *PageEntry) Reset() {
 	*x = PageEntry{}
-	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -421,7 +482,7 @@ func (x *PageEntry) String() string {
 func (*PageEntry) ProtoMessage() {}
 
 func (x *PageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -434,7 +495,7 @@ func (x *PageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageEntry.ProtoReflect.Descriptor instead.
 func (*PageEntry) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PageEntry) GetSegment() *SegmentRef {
@@ -489,7 +550,12 @@ const file_streamhouse_meta_v1_history_proto_rawDesc = "" +
 	"\x04page\x18\x02 \x01(\tR\x04page\x127\n" +
 	"\x06before\x18\x03 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\x06before\x128\n" +
 	"\aentries\x18\x04 \x03(\v2\x1e.streamhouse.meta.v1.PageEntryR\aentries\x125\n" +
-	"\x05after\x18\x05 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\x05after\"/\n" +
+	"\x05after\x18\x05 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\x05after\"j\n" +
+	"\x10DiscardReference\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x12\n" +
+	"\x04page\x18\x02 \x01(\tR\x04page\x12\x1f\n" +
+	"\vbase_offset\x18\x03 \x01(\x03R\n" +
+	"baseOffset\"/\n" +
 	"\n" +
 	"PageHeader\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\"\x92\x01\n" +
@@ -510,22 +576,23 @@ func file_streamhouse_meta_v1_history_proto_rawDescGZIP() []byte {
 	return file_streamhouse_meta_v1_history_proto_rawDescData
 }
 
-var file_streamhouse_meta_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_streamhouse_meta_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_streamhouse_meta_v1_history_proto_goTypes = []any{
 	(*OpenGeneration)(nil),   // 0: streamhouse.meta.v1.OpenGeneration
 	(*SweepGenerations)(nil), // 1: streamhouse.meta.v1.SweepGenerations
 	(*NoteAudit)(nil),        // 2: streamhouse.meta.v1.NoteAudit
 	(*SealSegments)(nil),     // 3: streamhouse.meta.v1.SealSegments
 	(*UnsealSegments)(nil),   // 4: streamhouse.meta.v1.UnsealSegments
-	(*PageHeader)(nil),       // 5: streamhouse.meta.v1.PageHeader
-	(*PageEntry)(nil),        // 6: streamhouse.meta.v1.PageEntry
-	(*SegmentRef)(nil),       // 7: streamhouse.meta.v1.SegmentRef
+	(*DiscardReference)(nil), // 5: streamhouse.meta.v1.DiscardReference
+	(*PageHeader)(nil),       // 6: streamhouse.meta.v1.PageHeader
+	(*PageEntry)(nil),        // 7: streamhouse.meta.v1.PageEntry
+	(*SegmentRef)(nil),       // 8: streamhouse.meta.v1.SegmentRef
 }
 var file_streamhouse_meta_v1_history_proto_depIdxs = []int32{
-	7, // 0: streamhouse.meta.v1.UnsealSegments.before:type_name -> streamhouse.meta.v1.SegmentRef
-	6, // 1: streamhouse.meta.v1.UnsealSegments.entries:type_name -> streamhouse.meta.v1.PageEntry
-	7, // 2: streamhouse.meta.v1.UnsealSegments.after:type_name -> streamhouse.meta.v1.SegmentRef
-	7, // 3: streamhouse.meta.v1.PageEntry.segment:type_name -> streamhouse.meta.v1.SegmentRef
+	8, // 0: streamhouse.meta.v1.UnsealSegments.before:type_name -> streamhouse.meta.v1.SegmentRef
+	7, // 1: streamhouse.meta.v1.UnsealSegments.entries:type_name -> streamhouse.meta.v1.PageEntry
+	8, // 2: streamhouse.meta.v1.UnsealSegments.after:type_name -> streamhouse.meta.v1.SegmentRef
+	8, // 3: streamhouse.meta.v1.PageEntry.segment:type_name -> streamhouse.meta.v1.SegmentRef
 	4, // [4:4] is the sub-list for method output_type
 	4, // [4:4] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
@@ -545,7 +612,7 @@ func file_streamhouse_meta_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_history_proto_rawDesc), len(file_streamhouse_meta_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

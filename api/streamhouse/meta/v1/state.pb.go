@@ -1725,9 +1725,11 @@ func (x *PageSummary) GetLastGeneration() uint32 {
 
 // ReleasedPageItem is a page reference whose records were deleted. It requires feature level 19.
 type ReleasedPageItem struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     *SegmentRef            `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	DeletedMs     int64                  `protobuf:"varint,2,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Reference *SegmentRef            `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	DeletedMs int64                  `protobuf:"varint,2,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
+	// True if a recovery has only inferred the deletion. The objects are then in doubt; see ObjectItem.
+	InDoubt       bool `protobuf:"varint,3,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1774,6 +1776,13 @@ func (x *ReleasedPageItem) GetDeletedMs() int64 {
 		return x.DeletedMs
 	}
 	return 0
+}
+
+func (x *ReleasedPageItem) GetInDoubt() bool {
+	if x != nil {
+		return x.InDoubt
+	}
+	return false
 }
 
 // DeletedTopicItem is a deleted topic that has not been purged from all shards yet.
@@ -2527,11 +2536,12 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\fobject_bytes\x18\x03 \x01(\x03R\vobjectBytes\x12#\n" +
 	"\robject_shares\x18\x04 \x01(\x03R\fobjectShares\x12)\n" +
 	"\x10first_generation\x18\x05 \x01(\rR\x0ffirstGeneration\x12'\n" +
-	"\x0flast_generation\x18\x06 \x01(\rR\x0elastGeneration\"p\n" +
+	"\x0flast_generation\x18\x06 \x01(\rR\x0elastGeneration\"\x8b\x01\n" +
 	"\x10ReleasedPageItem\x12=\n" +
 	"\treference\x18\x01 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\treference\x12\x1d\n" +
 	"\n" +
-	"deleted_ms\x18\x02 \x01(\x03R\tdeletedMs\"\xa5\x01\n" +
+	"deleted_ms\x18\x02 \x01(\x03R\tdeletedMs\x12\x19\n" +
+	"\bin_doubt\x18\x03 \x01(\bR\ainDoubt\"\xa5\x01\n" +
 	"\x10DeletedTopicItem\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +

@@ -1,0 +1,157 @@
+package history_test
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/shard/merge"
+	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
+)
+
+func TestDeletionKeepsItsDeadline(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		objects := c.uploadSealed(c.createTopic("t", 2, nil)...)
+		c.deleteTopic("t")
+		c.run(grace - time.Second)
+		require.Subset(t, slices.Collect(maps.Keys(c.stored())), objects, "the grace period has not ended")
+		c.run(4 * time.Second) // A round of the janitor, a backup, and another round.
+		for _, name := range objects {
+			require.False(t, c.stored()[name], "the wait in the release queue must count toward the grace period")
+		}
+	})
+}
+
+func TestDeletedRecordsArePurgedFromSealedObjects(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		kept := c.createTopic("kept", 1, nil)[0]
+		objects := c.uploadSealed(kept, c.createTopic("deleted", 1, nil)[0])
+		c.deleteTopic("deleted")
+		c.run(settleTime)
+		for _, name := range objects {
+			require.False(t, c.stored()[name])
+		}
+		require.EqualValues(t, 14*segmentRecords, c.partition(kept).UploadedEnd)
+		require.Zero(t, c.partition(kept).LogStart)
+	})
+}
+
+func TestPurgeDeadlineCountsFromTheFirstDeletion(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b, keep := c.createTopic("a", 1, nil)[0], c.createTopic("b", 1, nil)[0], c.createTopic("keep", 1, nil)[0]
+		objects := c.uploadSealed(a, b, keep)
+		c.stop()
+		first := time.Now().UnixMilli()
+		c.deleteTopic("a")
+		c.run(grace - time.Second)
+		require.NoError(t, c.editor().Unseal(c.ctx(), b, 0, 2))
+		c.trim(b, 2)
+		require.NoError(t, c.editor().Unseal(c.ctx(), a, 0, 2))
+		require.Equal(t, first, c.meta.View().ObjectDeadSinceMs(objects[0]))
+	})
+}
+
+func TestSlowClockDoesNotShortenTheGracePeriod(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		objects := c.uploadSealed(id)
+		c.do(&metav1.TrimPartition{PartitionId: id, LogStartOffset: 14 * segmentRecords, TimeMs: time.Now().Add(-time.Hour).UnixMilli()})
+		c.run(grace - 500*time.Millisecond)
+		require.True(t, c.stored()[objects[13]], "unsealed")
+		require.True(t, c.stored()[objects[0]], "sealed")
+	})
+}
+
+func TestLostPageDoesNotKeepOtherOrphans(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.createTopic("a", 1, nil)[0], c.createTopic("b", 1, nil)[0]
+		early := c.meta.View()
+		c.uploadSealed(a)
+		c.uploadSealed(b)
+		c.stop()
+		copies := page.Copies(c.partition(a).Segments[2].Object)
+		c.remove(copies[:]...)
+		c.put(early, map[uint64]int64{a: 8 * segmentRecords})
+		c.run(time.Second)
+		other, _ := c.put(early, map[uint64]int64{b: 0})
+		c.deleteTopic("a")
+		c.start()
+		c.run(5 * settleTime)
+		require.False(t, c.stored()[other])
+	})
+}
+
+func TestUnreadableOrphanDelaysTheSweep(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.batchObjects = 2
+		c.start()
+		id := c.createTopic("t", 1, nil)[0]
+		c.uploadSealed(id)
+		orphan, _ := c.put(c.meta.View(), map[uint64]int64{id: 13 * segmentRecords})
+		c.hook.Store(new(func(op, name string) error {
+			if op == "GET" && name == orphan {
+				return object.ErrUnavailable
+			}
+			return nil
+		}))
+		c.upload(id)
+		c.run(3 * generationInterval)
+		require.True(t, c.meta.View().Generations().Closed(orphan))
+		require.False(t, c.meta.View().Generations().Swept(orphan), "the orphan was never examined")
+		c.run(settleTime)
+		require.True(t, c.meta.View().Generations().Swept(orphan), "one object must not stop the sealing")
+	})
+}
+
+func TestReleasedReferenceToLostPageIsDiscarded(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		c.uploadSealed(id, c.createTopic("shared", 1, nil)[0])
+		own := c.createTopic("own", 1, nil)[0]
+		c.uploadSealed(own)
+		for _, id := range []uint64{id, own} {
+			copies := page.Copies(c.partition(id).Segments[0].Object)
+			c.remove(copies[:]...)
+		}
+		for _, name := range []string{"t", "shared", "own"} {
+			c.deleteTopic(name)
+		}
+		c.run(160 * grace)
+		require.Len(t, c.stored(), 8, "the operator may still restore the pages")
+		c.run(30 * time.Minute)
+		require.Empty(t, c.stored())
+		require.Zero(t, c.meta.View().NumObjects())
+	})
+}
+
+func TestSmallDeletionDoesNotWaitForThePurgesOfALargeOne(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.uploadSealed(append(c.createTopic("large", 1, nil), c.createTopic("kept", 1, nil)...)...)
+		c.uploadSealed(append(c.createTopic("larger", 1, nil), c.createTopic("kept-too", 1, nil)...)...)
+		small := c.createTopic("small", 1, nil)[0]
+		objects := c.uploadSealed(small)
+		c.stop()
+		c.maxInFlight = 10
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Hour})
+		rounds := func() {
+			for range 3 {
+				_, err := keeper.Round(c.ctx())
+				require.NoError(t, err)
+				c.run(time.Hour)
+			}
+		}
+		c.deleteTopic("large")
+		c.deleteTopic("larger")
+		rounds()
+		require.Equal(t, 10, c.meta.View().ReleasesInFlight())
+		c.trim(small, segmentRecords)
+		rounds()
+		require.True(t, c.meta.View().ObjectDropped(objects[0]))
+		require.Equal(t, 11, c.meta.View().ReleasesInFlight())
+	})
+}

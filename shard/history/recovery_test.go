@@ -1,0 +1,108 @@
+package history_test
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/storage/object"
+)
+
+func (c *cluster) backups() (names []string) {
+	require.NoError(c.t, object.Walk(c.ctx(), c.bucket, "C/", func(a object.Attributes) error {
+		if strings.Contains(a.Name, "/metadata/") {
+			names = append(names, a.Name)
+		}
+		return nil
+	}))
+	slices.Sort(names)
+	return names
+}
+
+func (c *cluster) saveNewestBackup() (restore func()) {
+	all := c.backups()
+	restore = c.remove(all[len(all)-1])
+	restore()
+	return restore
+}
+
+func (c *cluster) corruptAllBackups() {
+	for _, name := range c.backups() {
+		c.remove(name)
+		require.NoError(c.t, c.bucket.Put(c.ctx(), name, bytes.NewReader([]byte("x")), 1))
+	}
+}
+
+func TestRecoveryLeavesReplacedTopicToTheOperator(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		objects := c.uploadSealed(c.createTopic("kept", 1, nil)[0], c.createTopic("t", 1, nil)[0])
+		c.run(settleTime)
+		c.stop() // No backup has what follows.
+		c.deleteTopic("t")
+		c.do(&metav1.CreateTopic{Name: "t", Uuid: []byte("0123456789abcdef"), Partitions: 1})
+		recreated, _ := c.meta.View().Topic("t")
+		c.upload(recreated.PartitionIDs[0])
+		require.Equal(t, []string{"t"}, c.recoverCluster(0).Report.Replaced)
+		c.run(settleTime)
+		c.deleteTopic("kept")
+		c.run(settleTime)
+		require.Zero(t, c.meta.View().ReleasesInFlight())
+		require.Subset(t, slices.Collect(maps.Keys(c.stored())), objects)
+		require.Equal(t, len(objects), c.counter("streamhouse_janitor_objects_kept"))
+	})
+}
+
+func TestOutdatedBackupGetsItsReplacedPageBack(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		c.uploadSealed(id)
+		c.run(settleTime)
+		restore := c.saveNewestBackup()
+		c.upload(id)
+		c.upload(id)
+		c.run(settleTime)
+		c.stop()
+		c.corruptAllBackups()
+		restore()
+		plan := c.plan(0)
+		require.ErrorIs(t, plan.CheckComplete(), recovery.ErrIncomplete)
+		_, err := recovery.RebuildPage(c.ctx(), c.bucket, "C", plan.Report.Missing()[0])
+		require.NoError(t, err)
+		require.NoError(t, c.plan(0).CheckComplete())
+		require.EqualValues(t, 16*segmentRecords, c.plan(0).Report.Records())
+	})
+}
+
+func TestRecoveryLooksBeyondEmptyGenerations(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createTopic("t", 1, nil)[0]
+		c.uploadSealed(id)
+		restore := c.saveNewestBackup()
+		for range 3 {
+			c.run(settleTime)
+			c.upload(id)
+		}
+		c.stop()
+		c.remove(c.backups()...)
+		restore()
+		c.batchObjects = 2
+		require.Equal(t, c.partition(id).NextBase(), c.plan(1).Report.Topics[0].Partitions[0].End)
+	})
+}
+
+func TestRecoveryReportsMissingSealedObject(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		objects := c.uploadSealed(c.createTopic("t", 1, nil)...)
+		c.remove(objects[1])
+		c.batchObjects = 2
+		require.Equal(t, []string{objects[1]}, c.plan(0).Report.Missing())
+		require.Zero(t, c.plan(0).Unaudited)
+		require.Equal(t, len(objects)-1, c.plan(0).Objects)
+	})
+}
