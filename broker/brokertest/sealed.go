@@ -10,8 +10,9 @@ import (
 	"github.com/streamhouse/streamhouse/storage/page"
 )
 
-// Seal moves the elements of a partition's manifest that hold the offsets in [from, to) into a new page, and returns its
-// name. It first finishes the upgrade and sweeps generation 0, so Upload fails afterward. Readers need History.Pages.
+// Seal moves the elements of a partition's manifest that hold the offsets in [from, to) into a new page, and returns
+// its name. It first finishes the upgrade and sweeps generation 0, so Upload fails afterward. Readers need
+// History.Pages.
 func (c *Cluster) Seal(t *testing.T, id uint64, from, to int64) string {
 	t.Helper()
 	if c.Meta.latest().Generations().FirstUnswept == 0 {

@@ -94,8 +94,8 @@ func (p *readPass) prepareHistory(ctx context.Context, reads []PartitionRead) (d
 	return deferred
 }
 
-// historyRequest returns the request for a read, or false if it needs nothing from the object store. It does not wait for
-// a page, but starts to download it.
+// historyRequest returns the request for a read, or false if it needs nothing from the object store. It does not wait
+// for a page, but starts to download it.
 func (p *readPass) historyRequest(r *PartitionRead) (prefetch.Request, bool) {
 	partition := r.ref.Partition
 	if r.replica == nil || r.Offset >= partition.UploadedEnd {

@@ -53,8 +53,8 @@ func (rd *Reader) readHistory(ctx context.Context, p *fsm.Partition, offset int6
 	}
 }
 
-// resolveSealed returns the segment that holds offset, given the element s of the manifest that does. If the page cannot
-// be read, it returns s with the error.
+// resolveSealed returns the segment that holds offset, given the element s of the manifest that does. If the page
+// cannot be read, it returns s with the error.
 func (rd *Reader) resolveSealed(ctx context.Context, p *fsm.Partition, s *fsm.Segment, offset int64) (*fsm.Segment, error) {
 	if !s.Sealed() {
 		return s, nil

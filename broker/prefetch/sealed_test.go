@@ -14,11 +14,11 @@ import (
 )
 
 // seal returns a sealed copy of a partition, whose pages take a round trip.
-func (f *fixture) seal(p *fsm.Partition, pageEntries int) (*fsm.Partition, *pagetest.Store) {
+func (f *fixture) seal(p *fsm.Partition, pageEntries int) *fsm.Partition {
 	var store *pagetest.Store
 	f.pages, store = pagetest.NewCache(f.t)
 	store.OnGet(func(ctx context.Context, _ string) error { return pause.For(ctx, roundTrip) })
-	return store.Seal(f.t, p, len(p.Segments)-1, pageEntries), store
+	return store.Seal(f.t, p, len(p.Segments)-1, pageEntries)
 }
 
 func TestReplayOfSealedHistoryWaitsOnlyForTheFirstPage(t *testing.T) {
@@ -29,7 +29,7 @@ func TestReplayOfSealedHistoryWaitsOnlyForTheFirstPage(t *testing.T) {
 				f := newFixture(t, 256*mib)
 				p := f.addShard(1, 400, segmentBytes)[0]
 				if sealed {
-					p, _ = f.seal(p, 100)
+					p = f.seal(p, 100)
 				}
 				c = f.measure([]*fsm.Partition{p}, speed, func() {
 					for offset := int64(0); offset < p.UploadedEnd; {
@@ -52,7 +52,7 @@ func TestReplayOfSealedHistoryWaitsOnlyForTheFirstPage(t *testing.T) {
 func TestPrepareEscalatesAReadWhosePageDoesNotArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 64*mib)
-		p, _ := f.seal(f.addShard(1, 3, kib)[0], 2)
+		p := f.seal(f.addShard(1, 3, kib)[0], 2)
 		started := time.Now()
 		for !f.Prepare(t.Context(), []Request{request(p, 0, mib)}, mib)[0] {
 			require.Less(t, time.Since(started), 3*maxDeferral)

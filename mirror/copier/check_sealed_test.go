@@ -17,7 +17,8 @@ func TestCheckedRangeIsTheSameWhenSealed(t *testing.T) {
 		p := &fsm.Partition{ID: 1, UploadedEnd: 6}
 		for i, hours := range []time.Duration{40, 30, 20, 10, 5, 1} {
 			ms := time.Now().Add(-hours * time.Hour).UnixMilli()
-			p.Segments = append(p.Segments, fsm.Segment{Object: "o", BaseOffset: int64(i), EndOffset: int64(i + 1), FirstUploadMs: ms, LastUploadMs: ms})
+			s := fsm.Segment{Object: "o", BaseOffset: int64(i), EndOffset: int64(i + 1), FirstUploadMs: ms, LastUploadMs: ms}
+			p.Segments = append(p.Segments, s)
 		}
 		pages, store := pagetest.NewCache(t)
 		for n := range 6 {

@@ -13,7 +13,8 @@ import (
 func TestSealingDoesNotExcuseAMissingRecord(t *testing.T) {
 	pages, store := pagetest.NewCache(t)
 	p := store.Seal(t, &fsm.Partition{ID: 1, Segments: []fsm.Segment{
-		{Object: "uploaded", EndOffset: 1}, {Object: "merged", BaseOffset: 1, EndOffset: 2, LastUploadMs: 1},
+		{Object: "uploaded", EndOffset: 1},
+		{Object: "merged", BaseOffset: 1, EndOffset: 2, LastUploadMs: 1},
 		{Object: "other", BaseOffset: 2, EndOffset: 3},
 	}}, 3, 2)
 	r := &run{Comparison: &Comparison{Pages: pages, Compacted: true}, manifest: p}

@@ -159,7 +159,8 @@ func (h *history) storedBatches() (batches []record.Batch) {
 // aborted returns the ranges that the segments list for offsets below the stable end.
 func (h *history) aborted(from, to int64) []record.AbortedRange {
 	h.t.Helper()
-	ranges, complete, err := aborts.Collect(h.t.Context(), segment.NewReader(object.RangeReader{Getter: h.store}, 0), nil, h.partition(h.id), from, to)
+	indexes := segment.NewReader(object.RangeReader{Getter: h.store}, 0)
+	ranges, complete, err := aborts.Collect(h.t.Context(), indexes, nil, h.partition(h.id), from, to)
 	require.NoError(h.t, err)
 	require.True(h.t, complete, "offsets %d to %d", from, to)
 	return ranges

@@ -38,9 +38,9 @@ func (e *UnknownError) Error() string {
 // Collect returns the aborted ranges that the segments of p list for the offsets in [from, to), without duplicates and
 // sorted by first offset. complete is false if no segment is stable up to to, so that the shard may know further ranges.
 //
-// It reads only the indexes and pages that list such a range, and fails if one of them is unreadable. If a part was open
-// before a lost segment and no later one lists it as aborted, the error is an *UnknownError. The other results are then
-// still valid.
+// It reads only the indexes and pages that list such a range, and fails if one of them is unreadable. If a part was
+// open before a lost segment and no later one lists it as aborted, the error is an *UnknownError. The other results are
+// then still valid.
 func Collect(
 	ctx context.Context, indexes Indexes, pages *page.Cache, p *fsm.Partition, from, to int64,
 ) (ranges []record.AbortedRange, complete bool, err error) {

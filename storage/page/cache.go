@@ -13,8 +13,9 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// A consumer of thousands of partitions needs a few entries of thousands of pages, whereas a search by time goes through
-// one whole page. The cache therefore keeps many small blocks of entries, and only the last few pages as a whole.
+// A consumer of thousands of partitions needs a few entries of thousands of pages, whereas a search by time goes
+// through one whole page. The cache therefore keeps many small blocks of entries, and only the last few pages as a
+// whole.
 const (
 	blockEntries    = 64
 	blockCacheBytes = 48 << 20
@@ -63,8 +64,8 @@ type flight struct {
 	err     error
 }
 
-// NewCache returns an empty cache. onDamaged is called with the name of a page that has a corrupt or missing copy. It must
-// not block, and may be nil.
+// NewCache returns an empty cache. onDamaged is called with the name of a page that has a corrupt or missing copy. It
+// must not block, and may be nil.
 func NewCache(b object.Getter, onDamaged func(name string)) *Cache {
 	c := &Cache{
 		bucket: b, onDamaged: onDamaged, pages: lru.New[string, []fsm.PageEntry](), blocks: lru.New[blockKey, block](),
@@ -95,8 +96,8 @@ func (c *Cache) Find(ctx context.Context, p *fsm.Partition, offset int64) (*fsm.
 	return new(entries[0].Segment), nil // The copy does not keep a whole page in memory.
 }
 
-// Peek is like fsm.Partition.FindSegment, but resolves a page reference if the entry is cached. Otherwise it returns the
-// reference, and starts to download the page.
+// Peek is like fsm.Partition.FindSegment, but resolves a page reference if the entry is cached. Otherwise it returns
+// the reference, and starts to download the page.
 func (c *Cache) Peek(p *fsm.Partition, offset int64) (*fsm.Segment, bool) {
 	s, ok := p.FindSegment(offset)
 	if !ok || !s.Sealed() {
@@ -112,7 +113,9 @@ func (c *Cache) Peek(p *fsm.Partition, offset int64) (*fsm.Segment, bool) {
 // Scan iterates over a partition's segments, from the first one that ends after offset. It resolves a page reference if
 // resolve is nil or returns true, and yields the reference itself otherwise. If a page cannot be read, Scan yields its
 // reference with the error, and stops.
-func (c *Cache) Scan(ctx context.Context, p *fsm.Partition, offset int64, resolve func(ref *fsm.Segment) bool) iter.Seq2[*fsm.Segment, error] {
+func (c *Cache) Scan(
+	ctx context.Context, p *fsm.Partition, offset int64, resolve func(ref *fsm.Segment) bool,
+) iter.Seq2[*fsm.Segment, error] {
 	return func(yield func(*fsm.Segment, error) bool) {
 		for i := p.SegmentIndex(offset); i < len(p.Segments); i++ {
 			s := &p.Segments[i]
@@ -139,7 +142,8 @@ func (c *Cache) Scan(ctx context.Context, p *fsm.Partition, offset int64, resolv
 	}
 }
 
-// Ahead is like Scan, but never waits. It stops at the first sealed entry that is not cached, and starts to download it.
+// Ahead is like Scan, but never waits. It stops at the first sealed entry that is not cached, and starts to download
+// it.
 func (c *Cache) Ahead(p *fsm.Partition, offset int64) iter.Seq[*fsm.Segment] {
 	return func(yield func(*fsm.Segment) bool) {
 		for i := p.SegmentIndex(offset); i < len(p.Segments); i++ {

@@ -55,8 +55,8 @@ type Bucket interface {
 	Put(ctx context.Context, name string, body io.ReadSeeker, sizeBytes int64) error
 }
 
-// Write stores both copies of a new page, and returns its size. It reads them back, because the metadata is about to forget
-// the entries.
+// Write stores both copies of a new page, and returns its size. It reads them back, because the metadata is about to
+// forget the entries.
 func Write(ctx context.Context, b Bucket, name string, partitionID uint64, entries []fsm.PageEntry) (sizeBytes int64, err error) {
 	var data bytes.Buffer
 	if err := fsm.WritePage(&data, partitionID, entries); err != nil {
@@ -74,8 +74,8 @@ func Write(ctx context.Context, b Bucket, name string, partitionID uint64, entri
 	return int64(data.Len()), nil
 }
 
-// Read returns the entries that a reference stands for, from either copy of its page. The error satisfies Damaged only if
-// both copies are.
+// Read returns the entries that a reference stands for, from either copy of its page. The error satisfies Damaged only
+// if both copies are.
 func Read(ctx context.Context, b object.Getter, ref *fsm.Reference) ([]fsm.PageEntry, error) {
 	entries, _, err := readEither(ref.Object, func(name string) ([]fsm.PageEntry, error) { return ReadCopy(ctx, b, name, ref) })
 	return entries, describe(ref.PartitionID, &ref.Segment, err)
