@@ -225,7 +225,7 @@ func (s *Scrubber) reportLost(view *fsm.View, ref *fsm.Reference, cause error, k
 		return r
 	}
 	s.log.Error("both copies of a page are corrupt or missing; restore an earlier version of either",
-		"topic", r.Topic, "partition", int(r.Partition), "offsets", r.Offsets, "page", ref.Object, "error", cause)
+		"topic", r.Topic, "partition", int(r.Partition), "offset_range", r.Offsets, "page", ref.Object, "error", cause)
 	s.cfg.Events.Record(events.Event{Kind: events.KindRepair, Severity: events.Error, Shards: []uint32{p.Shard}, Message: fmt.Sprintf(
 		"Offsets %s of partition %d of topic %s cannot be read, because both copies of page %s are corrupt or missing. Restore an earlier version of either.",
 		r.Offsets, r.Partition, r.Topic, ref.Object)})

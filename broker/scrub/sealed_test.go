@@ -303,7 +303,7 @@ func TestLostPageIsNamedUntilResolved(t *testing.T) {
 					c.fail = func(string, string) error { return storeErr }
 					c.recheck()
 				}
-				require.Equal(t, 1, c.timesLogged("topic=t partition=1 offsets=0-39 page="+lost))
+				require.Equal(t, 1, c.timesLogged("topic=t partition=1 offset_range=0-39 page="+lost))
 				recorded := c.s.cfg.Events.Events()
 				require.Len(t, recorded, 1)
 				require.Regexp(t, "Offsets 0-39 of partition 1 of topic t .* "+lost, recorded[0].Message)
