@@ -27,7 +27,10 @@ func (v *View) Check() error {
 	if g := v.generations; g.FirstUnswept > g.FirstOpen() {
 		return fmt.Errorf("the generations below %d are swept, but generation %d is open", g.FirstUnswept, g.FirstOpen())
 	}
-	for _, check := range []func() error{v.checkNodes, v.checkShards, v.checkTopics, v.checkLayout, v.checkMoves, v.checkDeleted, v.checkPlacements, v.checkReferences, v.checkObjects, v.checkMirrors} {
+	for _, check := range []func() error{
+		v.checkNodes, v.checkShards, v.checkTopics, v.checkLayout, v.checkMoves, v.checkDeleted, v.checkPlacements, v.checkReferences,
+		v.checkObjects, v.checkMirrors,
+	} {
 		if err := check(); err != nil {
 			return err
 		}

@@ -86,8 +86,8 @@ const FeatureLevelQueueAccounting = 17
 // and those of deleted topics with the epoch floor.
 const FeatureLevelFloors = 18
 
-// FeatureLevelHistory is the first level at which the names of objects have generations, and at which old entries of the
-// manifest are sealed into pages in the bucket.
+// FeatureLevelHistory is the first level at which the names of objects have generations, and at which old entries of
+// the manifest are sealed into pages in the bucket.
 const FeatureLevelHistory = 19
 
 // LevelTooLow returns the rejection of a request that needs a higher feature level than the cluster has. The subject is

@@ -67,8 +67,8 @@ func GenerationOf(name string) uint32 {
 	return uint32(generation)
 }
 
-// HasUnsweptObjects reports whether the manifest has an object that waits for its generation to be swept. An idle cluster
-// needs no new generations once there is none.
+// HasUnsweptObjects reports whether the manifest has an object that waits for its generation to be swept. An idle
+// cluster needs no new generations once there is none.
 func (v *View) HasUnsweptObjects() bool {
 	for generation := v.generations.FirstUnswept; generation <= v.generations.Newest; generation++ {
 		from := "" // The names of generation 0 sort first.

@@ -78,9 +78,9 @@ func (m *mutation) releaseSegments(segments []Segment, nowMs int64) {
 	}
 }
 
-// dropObjects marks objects for deletion. It skips objects that have live segments, or may have sealed ones. An object that
-// is in doubt is forgotten instead. It then is an unknown object of an earlier recovery epoch, which the janitor reports
-// and leaves to the operator.
+// dropObjects marks objects for deletion. It skips objects that have live segments, or may have sealed ones. An object
+// that is in doubt is forgotten instead. It then is an unknown object of an earlier recovery epoch, which the janitor
+// reports and leaves to the operator.
 func (m *mutation) dropObjects(c *metav1.DropObjects) *Rejection {
 	for _, name := range c.GetObjects() {
 		if r := validateString("objects", name, true); r != nil {

@@ -12,18 +12,19 @@ import (
 )
 
 // Old entries of the manifest are sealed: they move into a page, which is an immutable object in the bucket, and a page
-// reference takes their place in Partition.Segments. A reference looks like one large merged segment, so code that needs
-// only offsets, sizes and times treats it as such. Code that reads records resolves it first, with package storage/page.
+// reference takes their place in Partition.Segments. A reference looks like one large merged segment, so code that
+// needs only offsets, sizes and times treats it as such. Code that reads records resolves it first, with package
+// storage/page.
 //
-// The manifest changes only in memory. To trim, purge or repair a sealed segment, a command first carries its entry back
-// from the page, so Apply never reads the bucket. docs/internals/adr/0060-long-history.md gives the reasons. The
+// The manifest changes only in memory. To trim, purge or repair a sealed segment, a command first carries its entry
+// back from the page, so Apply never reads the bucket. docs/internals/adr/0060-long-history.md gives the reasons. The
 // invariants are:
 //
 //  1. Segments and references cover the retained offsets exactly once.
 //  2. No object with a sealed segment is marked for deletion.
-//  3. An object is absent from memory only if all its segments are sealed, and it has never lost one. Its entries in the
-//     pages then have the right reference count. Every object with dead bytes is thus in memory, or is reachable from a
-//     reference that is trimmed or released.
+//  3. An object is absent from memory only if all its segments are sealed, and it has never lost one. Its entries in
+//     the pages then have the right reference count. Every object with dead bytes is thus in memory, or is reachable
+//     from a reference that is trimmed or released.
 //  4. The newest backup, its pages and its unswept generations suffice for a recovery.
 
 const (
@@ -38,8 +39,8 @@ const (
 // IsPage reports whether an object name in the metadata belongs to a page.
 func IsPage(name string) bool { return strings.HasSuffix(name, PageSuffix) }
 
-// Usage is what some segments take in the bucket. The segments of one object have equal shares of it, so that the usage of
-// a page can be computed without the other pages.
+// Usage is what some segments take in the bucket. The segments of one object have equal shares of it, so that the usage
+// of a page can be computed without the other pages.
 type Usage struct {
 	Bytes  int64
 	shares int64
@@ -242,8 +243,8 @@ func (v *View) References() iter.Seq[Reference] {
 	}
 }
 
-// ReferencesIn returns the page references that overlap the offsets in [from, to) of a partition, including those in the
-// release queue.
+// ReferencesIn returns the page references that overlap the offsets in [from, to) of a partition, including those in
+// the release queue.
 func (v *View) ReferencesIn(partitionID uint64, from, to int64) (refs []Reference) {
 	queue, _ := v.released.Get(partitionID)
 	i := sort.Search(len(queue), func(i int) bool { return queue[i].EndOffset > from })

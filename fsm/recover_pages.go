@@ -5,8 +5,8 @@ import "slices"
 // A recovery keeps the page references of the backup as they are. Its caller unseals the entries that other objects
 // overlap, so a reference that still overlaps one has a page that cannot be read.
 
-// mayBeSealed reports whether an object that the backup does not know may have a segment in one of its pages. The recovery
-// must then leave it unknown, because any record would contradict the reference count in the page.
+// mayBeSealed reports whether an object that the backup does not know may have a segment in one of its pages. The
+// recovery must then leave it unknown, because any record would contradict the reference count in the page.
 func (rb *rebuild) mayBeSealed(o *FoundObject) bool {
 	return rb.base.MayBeSealed(o.Name) && o.Footer != nil && !rb.base.ProvesUnsealed(FooterEntries(o.Footer))
 }
@@ -23,8 +23,8 @@ func (rb *rebuild) dropUnderReferences(p *Partition, found []*candidate) []*cand
 	})
 }
 
-// releaseTrimmedReferences applies a log start offset that is newer than the backup to the references of a partition, which
-// must still have the segments of the backup.
+// releaseTrimmedReferences applies a log start offset that is newer than the backup to the references of a partition,
+// which must still have the segments of the backup.
 func (rb *rebuild) releaseTrimmedReferences(p *Partition) {
 	n := p.SegmentIndex(p.LogStart)
 	rb.queues.enqueue(p.ID, p.Segments[:n], rb.in.TimeMs)
@@ -33,8 +33,8 @@ func (rb *rebuild) releaseTrimmedReferences(p *Partition) {
 	}
 }
 
-// PageEntry returns the entry that a page would have for the object's segment of a partition, according to its footer. An
-// object is sealed only while the manifest lists all its segments.
+// PageEntry returns the entry that a page would have for the object's segment of a partition, according to its footer.
+// An object is sealed only while the manifest lists all its segments.
 func (o *FoundObject) PageEntry(partitionID uint64) (PageEntry, bool) {
 	entries := FooterEntries(o.Footer)
 	for _, e := range entries {

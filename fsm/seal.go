@@ -13,9 +13,9 @@ func init() {
 
 // Sealable reports whether element i of a partition's segments may become part of a new page.
 //
-// The object must be in a swept generation, so that no commit and no ordinary orphan has its name, and it must not await a
-// purge. The last segment, lost ranges and their neighbors stay in memory, because writers, recoveries and committed
-// reads consult them without reading the bucket.
+// The object must be in a swept generation, so that no commit and no ordinary orphan has its name, and it must not
+// await a purge. The last segment, lost ranges and their neighbors stay in memory, because writers, recoveries and
+// committed reads consult them without reading the bucket.
 func (v *View) Sealable(p *Partition, i int) bool {
 	s := &p.Segments[i]
 	if i == len(p.Segments)-1 || s.BaseOffset < p.LogStart {
@@ -32,8 +32,8 @@ func (v *View) Sealable(p *Partition, i int) bool {
 	return o.intact()
 }
 
-// sealSegments replaces a run with a page reference. It is a compare-and-swap on the hash of the entries, which includes
-// the reference counts of their objects.
+// sealSegments replaces a run with a page reference. It is a compare-and-swap on the hash of the entries, which
+// includes the reference counts of their objects.
 func (m *mutation) sealSegments(c *metav1.SealSegments) *Rejection {
 	known, ok := m.Partition(c.GetPartitionId())
 	if !ok {

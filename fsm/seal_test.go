@@ -30,12 +30,12 @@ func sweptMachine(t *testing.T) *machine {
 	return m
 }
 
-// sealRun returns the command that seals the segments with the indexes in [from, to), and their entries.
-func (m *machine) sealRun(page string, partitionID uint64, from, to int) (*metav1.Command, []PageEntry) {
+// sealRun returns the command that seals the first n segments, and their entries.
+func (m *machine) sealRun(page string, partitionID uint64, n int) (*metav1.Command, []PageEntry) {
 	v := m.state.View()
 	p, _ := v.Partition(partitionID)
 	var entries []PageEntry
-	for i := from; i < to; i++ {
+	for i := range n {
 		entries = append(entries, v.PageEntry(&p.Segments[i]))
 	}
 	ref := NewReference(page, entries)
@@ -69,21 +69,21 @@ func TestSealIsRejectedAfterAChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := sweptMachine(t)
-			seal, _ := m.sealRun(firstPage, 1, 0, 3)
+			seal, _ := m.sealRun(firstPage, 1, 3)
 			m.mustApply(change)
 			require.NotNil(t, m.apply(seal).GetRejection())
 		})
 	}
 	m := sweptMachine(t)
-	seal, _ := m.sealRun(firstPage, 1, 0, 5)
+	seal, _ := m.sealRun(firstPage, 1, 5)
 	require.NotNil(t, m.apply(seal).GetRejection(), "the last segment stays in memory")
 }
 
 func TestUnsealRestoresWhatWasSealed(t *testing.T) {
 	m := sweptMachine(t)
 	before := m.state.View()
-	sealOther, _ := m.sealRun("C1/g3/pages/2.page", 2, 0, 4)
-	seal, entries := m.sealRun(firstPage, 1, 0, 4)
+	sealOther, _ := m.sealRun("C1/g3/pages/2.page", 2, 4)
+	seal, entries := m.sealRun(firstPage, 1, 4)
 	for _, cmd := range []*metav1.Command{sealOther, seal, seal} {
 		m.mustApply(cmd)
 	}

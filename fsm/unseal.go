@@ -130,8 +130,9 @@ func (m *mutation) unsealListed(ref *Reference, parts []Segment, entries []PageE
 	m.setResized(&p)
 }
 
-// unsealReleased releases entries of a reference in the release queue. An object without other segments is marked at once,
-// with the time at which its last records were deleted, so that the wait in the queue counts toward its grace period.
+// unsealReleased releases entries of a reference in the release queue. An object without other segments is marked at
+// once, with the time at which its last records were deleted, so that the wait in the queue counts toward its grace
+// period.
 func (m *mutation) unsealReleased(ref *Reference, parts []Segment, entries []PageEntry) {
 	for i := range entries {
 		name, o := entries[i].Object, m.takeFromPage(&entries[i])
@@ -153,8 +154,8 @@ func (m *mutation) unsealReleased(ref *Reference, parts []Segment, entries []Pag
 	m.replaceReleased(ref, rest)
 }
 
-// discardReference gives up on the entries of a released reference. An object that they shared with other segments keeps
-// too high a count of sealed ones, until dropObjects gets the proof of that.
+// discardReference gives up on the entries of a released reference. An object that they shared with other segments
+// keeps too high a count of sealed ones, until dropObjects gets the proof of that.
 func (m *mutation) discardReference(c *metav1.DiscardReference) *Rejection {
 	refs := m.ReferencesIn(c.GetPartitionId(), c.GetBaseOffset(), c.GetBaseOffset()+1)
 	if len(refs) != 1 || refs[0].Object != c.GetPage() || refs[0].DeletedMs == 0 {
@@ -202,8 +203,8 @@ func (v *View) enqueueAs(ref Reference, deleted []Segment) {
 // sorted by offset, and must not be modified.
 func (v *View) ReleaseQueues() iter.Seq[[]Reference] { return persistent.Values(v.released.All()) }
 
-// SplitObjects iterates over the objects that have dead bytes while some of their segments are sealed. They can be neither
-// purged nor deleted until those are unsealed.
+// SplitObjects iterates over the objects that have dead bytes while some of their segments are sealed. They can be
+// neither purged nor deleted until those are unsealed.
 func (v *View) SplitObjects() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for name := range v.split.All() {

@@ -257,8 +257,8 @@ func (v *View) ObjectDropped(name string) bool {
 	return ok
 }
 
-// ObjectListed reports whether the manifest lists a segment in a known object. Its cost does not depend on the number of
-// segments.
+// ObjectListed reports whether the manifest lists a segment in a known object. Its cost does not depend on the number
+// of segments.
 func (v *View) ObjectListed(name string) bool {
 	o, ok := v.objects.Get(name)
 	return ok && o.listed()

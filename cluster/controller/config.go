@@ -60,8 +60,8 @@ type Bucket interface {
 	Delete(ctx context.Context, name string) error
 }
 
-// History moves entries of the manifest between memory and pages. *history.Keeper implements it. The janitor calls it, so
-// that no entry is sealed again before the janitor has used it.
+// History moves entries of the manifest between memory and pages. *history.Keeper implements it. The janitor calls it,
+// so that no entry is sealed again before the janitor has used it.
 type History interface {
 	// Round seals and unseals what is due. It returns the number of objects that it has marked, even after an error.
 	Round(ctx context.Context) (markedObjects int, err error)
@@ -80,8 +80,8 @@ type Config struct {
 	// History and Pages may be nil if nothing is ever sealed.
 	History History
 	Pages   *page.Cache
-	// OnMissing is called with an object or a page that the audit has found missing or incomplete. For a sealed segment, it
-	// also gets the segment's partition id and base offset, which are 0 otherwise. It must not block, and may be nil.
+	// OnMissing is called with an object or a page that the audit has found missing or incomplete. For a sealed segment,
+	// it also gets the segment's partition id and base offset, which are 0 otherwise. It must not block, and may be nil.
 	OnMissing func(name string, partitionID uint64, offset int64)
 	// DeleteConnections returns how many deletions may be in flight, which is at least 1. May be nil.
 	DeleteConnections func() int

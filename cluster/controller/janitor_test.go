@@ -422,7 +422,8 @@ func TestZeroRetention(t *testing.T) {
 	const uploadedMs = 5000
 	p := &fsm.Partition{Segments: []fsm.Segment{{Object: segment.Name("C", 0, 0, ulid.MustNew(uploadedMs, nil)), EndOffset: 10}}}
 	kept := func(key, value string) int64 {
-		return firstRetainedOffset(p, (&fsm.Topic{Config: map[string]string{key: value}}).EffectiveConfig(), new(partitionTimes), nil, uploadedMs+1)
+		topic := &fsm.Topic{Config: map[string]string{key: value}}
+		return firstRetainedOffset(p, topic.EffectiveConfig(), new(partitionTimes), nil, uploadedMs+1)
 	}
 	require.EqualValues(t, 10, kept(fsm.ConfigRetentionMs, "0"))
 	require.EqualValues(t, 10, kept(fsm.ConfigRetentionBytes, "0"))

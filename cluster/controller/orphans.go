@@ -32,9 +32,9 @@ type findings struct {
 	readErr error
 }
 
-// scan lists a part of the bucket, and notes which marked objects are gone. It marks an object for deletion if it is older
-// than the grace period, unknown to the metadata, and provably unneeded according to its contents. That proof is required
-// because the metadata itself may have lost data. before must be the metadata from before the listing.
+// scan lists a part of the bucket, and notes which marked objects are gone. It marks an object for deletion if it is
+// older than the grace period, unknown to the metadata, and provably unneeded according to its contents. That proof is
+// required because the metadata itself may have lost data. before must be the metadata from before the listing.
 func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inventory.Listing, error)) (*findings, error) {
 	start := time.Now()
 	listing, err := list()
@@ -80,8 +80,9 @@ func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inve
 	return found, j.drop(ctx, slices.DeleteFunc(unneeded, view.MayBeSealed))
 }
 
-// dropUnderPages marks the unneeded orphans that the metadata cannot tell from sealed objects. It unseals the entries for
-// their offsets, and passes their footers along, so that the state machine can see for itself that they are not listed.
+// dropUnderPages marks the unneeded orphans that the metadata cannot tell from sealed objects. It unseals the entries
+// for their offsets, and passes their footers along, so that the state machine can see for itself that they are not
+// listed.
 func (j *janitor) dropUnderPages(ctx context.Context, view *fsm.View, orphans map[string]object.Attributes, unneeded []string) (err error) {
 	for _, name := range unneeded {
 		if view.MayBeSealed(name) && ctx.Err() == nil {

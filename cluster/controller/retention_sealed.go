@@ -11,9 +11,9 @@ import (
 	"github.com/streamhouse/streamhouse/storage/page"
 )
 
-// Retention trims a whole page reference without reading its page. If it ends inside a reference, only the page tells at
-// which segment. The planner does no I/O, so it notes such a question and stops at the reference. The controller then
-// reads the pages concurrently, and plans again.
+// Retention trims a whole page reference without reading its page. If it ends inside a reference, only the page tells
+// at which segment. The planner does no I/O, so it notes such a question and stops at the reference. The controller
+// then reads the pages concurrently, and plans again.
 
 // cutTimeout limits the time for which one round of retention waits for pages.
 const cutTimeout = 10 * time.Second
@@ -42,8 +42,8 @@ func (c cuts) offset(q cut) int64 {
 	return *answer
 }
 
-// answer answers the open questions, and reports whether there were any. A page that cannot be read stays untrimmed until
-// all its records have expired.
+// answer answers the open questions, and reports whether there were any. A page that cannot be read stays untrimmed
+// until all its records have expired.
 func (c cuts) answer(ctx context.Context, pages *page.Cache, view *fsm.View) (answered bool, firstErr error) {
 	var open []cut
 	for q, answer := range c {

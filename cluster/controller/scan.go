@@ -11,9 +11,9 @@ import (
 	"github.com/streamhouse/streamhouse/storage/page"
 )
 
-// The janitor compares the bucket with the metadata in two ways. Once per grace period, it lists the generations that are
-// not swept, where nearly all orphans appear. The audit goes through the swept ones in batches, and finds late uploads
-// and missing objects. A small cluster is listed as a whole instead, which does both.
+// The janitor compares the bucket with the metadata in two ways. Once per grace period, it lists the generations that
+// are not swept, where nearly all orphans appear. The audit goes through the swept ones in batches, and finds late
+// uploads and missing objects. A small cluster is listed as a whole instead, which does both.
 
 const (
 	// scanRequests is the number of requests that listings and the audit may make on average in a generation interval,
@@ -22,8 +22,8 @@ const (
 	// minAuditPass is the least time between the end of one pass of the audit and the start of the next, in generation
 	// intervals. It keeps a cluster of moderate size from spending all of scanRequests.
 	minAuditPass = 24
-	// maxSweepDelay is the number of generations for which an orphan that is not examined yet holds up the sweep. It is then
-	// left to the audit, because nothing is sealed in the meantime.
+	// maxSweepDelay is the number of generations for which an orphan that is not examined yet holds up the sweep. It is
+	// then left to the audit, because nothing is sealed in the meantime.
 	maxSweepDelay = 3
 )
 
@@ -120,7 +120,7 @@ func (j *janitor) reportMissing(before, after *fsm.View, listing *inventory.List
 		if !before.Generations().Swept(name) || !listing.Covers(name) || !after.ObjectListed(name) {
 			continue
 		}
-		if !listing.Has(name) || fsm.IsPage(name) && listing.Pages[name].Copies < len(page.Copies(name)) {
+		if !listing.Has(name) || fsm.IsPage(name) && listing.Pages[name].Copies < page.NumCopies {
 			missing++
 			report(name, 0, 0)
 		}

@@ -167,8 +167,8 @@ func (s *search) head(ctx context.Context, name string) (object.Attributes, erro
 	return a, err
 }
 
-// complete adds the objects of the search to those of a recovery, which may have footers already. The result is sorted by
-// name, and has only the pages that the base refers to and that are not known to be lost.
+// complete adds the objects of the search to those of a recovery, which may have footers already. The result is sorted
+// by name, and has only the pages that the base refers to and that are not known to be lost.
 func (s *search) complete(r *fsm.Recovery) {
 	known := make(map[string]fsm.FoundObject, len(r.Objects))
 	for _, o := range r.Objects {

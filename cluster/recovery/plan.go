@@ -139,8 +139,8 @@ func (p *Plan) findObjects(ctx context.Context, bases []backup) error {
 	return p.search.audit(ctx, recent, cmp.Or(p.cluster.AuditObjects, DefaultAuditObjects))
 }
 
-// examineObjects gives a recovery the objects that were found with the footers that it needs, and looks up the others that
-// its base refers to.
+// examineObjects gives a recovery the objects that were found with the footers that it needs, and looks up the others
+// that its base refers to.
 func (p *Plan) examineObjects(ctx context.Context, b object.Bucket, r *fsm.Recovery) error {
 	s := p.search
 	s.complete(r)

@@ -31,9 +31,9 @@ type RebuiltPage struct {
 // RebuildPage restores the copies of a page that are corrupt or missing. It is safe while the cluster runs, and may be
 // repeated.
 //
-// If both are, it finds the entries in the footers of all objects in the page's generations. The newest metadata backup has
-// their hash, so a rebuilt page is known to be right. It keeps its name, as a page does that an operator restores from an
-// earlier version, and so the cluster needs no command.
+// If both are, it finds the entries in the footers of all objects in the page's generations. The newest metadata backup
+// has their hash, so a rebuilt page is known to be right. It keeps its name, as a page does that an operator restores
+// from an earlier version, and so the cluster needs no command.
 func RebuildPage(ctx context.Context, b object.Bucket, clusterID, name string) (*RebuiltPage, error) {
 	_, bases, err := list(ctx, b, clusterID)
 	if err != nil {
@@ -172,8 +172,8 @@ func (r *pageRebuild) addCandidates(ctx context.Context, objects []fsm.FoundObje
 
 var errNoChain = errors.New("the objects in the bucket do not add up to the page; some of them may be corrupt or missing too")
 
-// assemble returns the entries of the page. Nothing reads the entries between two references, which have been unsealed, so
-// one placeholder stands for them.
+// assemble returns the entries of the page. Nothing reads the entries between two references, which have been unsealed,
+// so one placeholder stands for them.
 func (r *pageRebuild) assemble() (entries []fsm.PageEntry, _ error) {
 	for i := range r.refs {
 		ref, steps := &r.refs[i], 0

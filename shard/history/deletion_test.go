@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,7 +16,9 @@ import (
 )
 
 func TestDeletionKeepsItsDeadline(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		objects := c.uploadSealed(c.createTopic("t", 2, nil)...)
 		c.deleteTopic("t")
 		c.run(grace - time.Second)
@@ -28,7 +31,9 @@ func TestDeletionKeepsItsDeadline(t *testing.T) {
 }
 
 func TestDeletedRecordsArePurgedFromSealedObjects(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		kept := c.createTopic("kept", 1, nil)[0]
 		objects := c.uploadSealed(kept, c.createTopic("deleted", 1, nil)[0])
 		c.deleteTopic("deleted")
@@ -42,7 +47,9 @@ func TestDeletedRecordsArePurgedFromSealedObjects(t *testing.T) {
 }
 
 func TestPurgeDeadlineCountsFromTheFirstDeletion(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		a, b, keep := c.createTopic("a", 1, nil)[0], c.createTopic("b", 1, nil)[0], c.createTopic("keep", 1, nil)[0]
 		objects := c.uploadSealed(a, b, keep)
 		c.stop()
@@ -57,7 +64,9 @@ func TestPurgeDeadlineCountsFromTheFirstDeletion(t *testing.T) {
 }
 
 func TestSlowClockDoesNotShortenTheGracePeriod(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		objects := c.uploadSealed(id)
 		c.do(&metav1.TrimPartition{PartitionId: id, LogStartOffset: 14 * segmentRecords, TimeMs: time.Now().Add(-time.Hour).UnixMilli()})
@@ -68,7 +77,9 @@ func TestSlowClockDoesNotShortenTheGracePeriod(t *testing.T) {
 }
 
 func TestLostPageDoesNotKeepOtherOrphans(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		a, b := c.createTopic("a", 1, nil)[0], c.createTopic("b", 1, nil)[0]
 		early := c.meta.View()
 		c.uploadSealed(a)
@@ -87,7 +98,9 @@ func TestLostPageDoesNotKeepOtherOrphans(t *testing.T) {
 }
 
 func TestUnreadableOrphanDelaysTheSweep(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		c.batchObjects = 2
 		c.start()
 		id := c.createTopic("t", 1, nil)[0]
@@ -109,7 +122,9 @@ func TestUnreadableOrphanDelaysTheSweep(t *testing.T) {
 }
 
 func TestReleasedReferenceToLostPageIsDiscarded(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		c.uploadSealed(id, c.createTopic("shared", 1, nil)[0])
 		own := c.createTopic("own", 1, nil)[0]
@@ -130,7 +145,9 @@ func TestReleasedReferenceToLostPageIsDiscarded(t *testing.T) {
 }
 
 func TestSmallDeletionDoesNotWaitForThePurgesOfALargeOne(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		c.uploadSealed(append(c.createTopic("large", 1, nil), c.createTopic("kept", 1, nil)...)...)
 		c.uploadSealed(append(c.createTopic("larger", 1, nil), c.createTopic("kept-too", 1, nil)...)...)
 		small := c.createTopic("small", 1, nil)[0]

@@ -21,8 +21,8 @@ type Editor struct {
 	Bucket   page.Bucket
 }
 
-// Unseal moves the entries that overlap the offsets in [from, to) of a partition into memory. The Keeper seals them again
-// in its next round, unless they have changed by then.
+// Unseal moves the entries that overlap the offsets in [from, to) of a partition into memory. The Keeper seals them
+// again in its next round, unless they have changed by then.
 func (e Editor) Unseal(ctx context.Context, partitionID uint64, from, to int64) error {
 	for _, ref := range e.Metadata.View().ReferencesIn(partitionID, from, to) {
 		_, err := e.unseal(ctx, &ref, 0, func(entries []fsm.PageEntry, i int) bool {

@@ -118,6 +118,13 @@ func newCluster(t *testing.T, level uint32) *cluster {
 	return c
 }
 
+func startCluster(t *testing.T) *cluster {
+	t.Helper()
+	c := newCluster(t, fsm.FeatureLevelHistory)
+	c.start()
+	return c
+}
+
 // testKey marks the requests of the test itself, which no fault affects.
 type testKey struct{}
 
@@ -172,7 +179,7 @@ func (c *cluster) editor() history.Editor { return history.Editor{Metadata: c.me
 
 // run lets the background tasks work.
 func (c *cluster) run(d time.Duration) {
-	time.Sleep(d)
+	<-time.After(d)
 	synctest.Wait()
 }
 
@@ -240,8 +247,8 @@ func (c *cluster) upload(ids ...uint64) string {
 	return name
 }
 
-// uploadSealed makes 14 uploads, one per second, which are too few for a merge. It waits until all but the last four are
-// sealed, and returns their objects.
+// uploadSealed makes 14 uploads, one per second, which are too few for a merge. It waits until all but the last four
+// are sealed, and returns their objects.
 func (c *cluster) uploadSealed(ids ...uint64) (objects []string) {
 	c.t.Helper()
 	for range 14 {

@@ -99,7 +99,8 @@ type task struct {
 	do   func(context.Context) error
 }
 
-// run executes tasks concurrently, in order, and returns the first error. It skips those whose name has failed recently.
+// run executes tasks concurrently, in order, and returns the first error. It skips those whose name has failed
+// recently.
 func (k *Keeper) run(ctx context.Context, tasks []task) error {
 	var (
 		eg       errgroup.Group

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,19 +20,10 @@ import (
 	"github.com/streamhouse/streamhouse/storage/page"
 )
 
-// withCluster runs a test on a started cluster.
-func withCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
-	t.Helper()
+func TestIdleClusterComesToRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, fsm.FeatureLevelHistory)
-		c.start()
-		test(t, c)
-	})
-}
-
-func TestIdleClusterComesToRest(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+		c := startCluster(t)
 		objects := c.uploadSealed(c.createTopic("t", 2, nil)...)
 		c.run(settleTime)
 		view := c.meta.View()
@@ -62,7 +52,9 @@ func TestNothingIsSealedBelowTheFeatureLevel(t *testing.T) {
 }
 
 func TestGenerationWaitsForBackup(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		c.run(generationInterval)
 		c.hook.Store(new(func(op, name string) error {
@@ -80,7 +72,9 @@ func TestGenerationWaitsForBackup(t *testing.T) {
 }
 
 func TestRetentionBySizeEndsInsideAPage(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		objects := c.uploadSealed(id)
 		retained := c.partition(id).SegmentBytes() / 14 * 9
@@ -96,7 +90,9 @@ func TestRetentionBySizeEndsInsideAPage(t *testing.T) {
 }
 
 func TestRetentionByTimeEndsInsideAPage(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		objects := c.uploadSealed(id)
 		const retention = 30 * time.Second
@@ -118,7 +114,9 @@ func TestRetentionByTimeEndsInsideAPage(t *testing.T) {
 }
 
 func TestRetentionStopsAtASealedRecordThatWaitsInAQueue(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		c.uploadSealed(id)
 		c.do(&metav1.ChangeShareGroup{Group: "q", Id: 1, Subscribe: []*metav1.ShareOffset{{PartitionId: id}}})
@@ -131,7 +129,9 @@ func TestRetentionStopsAtASealedRecordThatWaitsInAQueue(t *testing.T) {
 }
 
 func TestSplitObjectWithoutFooterIsUnsealed(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		ids := c.createTopic("t", 2, nil)
 		objects := c.uploadSealed(ids...)
 		c.remove(objects[0])
@@ -143,7 +143,9 @@ func TestSplitObjectWithoutFooterIsUnsealed(t *testing.T) {
 }
 
 func TestCompactionUnsealsItsTopic(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		c.uploadSealed(id)
 		c.do(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{fsm.ConfigCleanupPolicy: "compact"}})
@@ -154,7 +156,9 @@ func TestCompactionUnsealsItsTopic(t *testing.T) {
 }
 
 func TestLostPageKeepsItsObjects(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		objects := c.uploadSealed(id)
 		lost := c.partition(id).Segments[1].Object
@@ -179,14 +183,16 @@ func TestLostPageKeepsItsObjects(t *testing.T) {
 }
 
 func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		early := c.meta.View()
 		objects := c.uploadSealed(id)
-		var wholeListings atomic.Int32
 		c.hook.Store(new(func(op, name string) error {
 			if op == "LIST" && name == "C/" {
-				wholeListings.Add(1)
+				t.Error("the whole bucket was listed")
+				return object.ErrDenied
 			}
 			return nil
 		}))
@@ -196,7 +202,6 @@ func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
 		c.remove(objects[5])
 		c.run(2 * settleTime)
 
-		require.Zero(t, wholeListings.Load())
 		require.False(t, c.stored()[late], "the audit must find a late upload")
 		_, reported := c.missing.Load(objects[5])
 		require.True(t, reported, "the audit must find a missing object")
@@ -205,7 +210,9 @@ func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
 }
 
 func TestUnreadablePagesStopNothingElse(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		objects := c.uploadSealed(c.createTopic("archived", 12, nil)...)
 		before := c.meta.View()
 		c.hook.Store(new(func(op, name string) error {
@@ -221,7 +228,9 @@ func TestUnreadablePagesStopNothingElse(t *testing.T) {
 }
 
 func TestLostPageIsRebuiltFromFooters(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		ids := c.createTopic("t", 2, nil)
 		objects := c.uploadSealed(ids...)
 		c.stop()

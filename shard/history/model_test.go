@@ -191,7 +191,8 @@ func (m *model) loseCopyOfPage() {
 	}
 }
 
-// checkRecovery checks that a recovery would have all retained records, and continues with its result if execute is set.
+// checkRecovery checks that a recovery would have all retained records, and continues with its result if execute is
+// set.
 func (m *model) checkRecovery(execute bool) {
 	m.hook.Store(nil)
 	m.start() // A new leader writes a backup at once, so the recovery knows all topics.

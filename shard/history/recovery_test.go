@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -40,7 +41,9 @@ func (c *cluster) corruptAllBackups() {
 }
 
 func TestRecoveryLeavesReplacedTopicToTheOperator(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		objects := c.uploadSealed(c.createTopic("kept", 1, nil)[0], c.createTopic("t", 1, nil)[0])
 		c.run(settleTime)
 		c.stop() // No backup has what follows.
@@ -59,7 +62,9 @@ func TestRecoveryLeavesReplacedTopicToTheOperator(t *testing.T) {
 }
 
 func TestOutdatedBackupGetsItsReplacedPageBack(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		c.uploadSealed(id)
 		c.run(settleTime)
@@ -80,7 +85,9 @@ func TestOutdatedBackupGetsItsReplacedPageBack(t *testing.T) {
 }
 
 func TestRecoveryLooksBeyondEmptyGenerations(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		c.uploadSealed(id)
 		restore := c.saveNewestBackup()
@@ -97,7 +104,9 @@ func TestRecoveryLooksBeyondEmptyGenerations(t *testing.T) {
 }
 
 func TestRecoveryReportsMissingSealedObject(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		objects := c.uploadSealed(c.createTopic("t", 1, nil)...)
 		c.remove(objects[1])
 		c.batchObjects = 2

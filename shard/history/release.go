@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// MaxReleasesInFlight limits the objects that have left the release queue and are not deleted or purged yet. It keeps the
-	// deletion of a long history from taking the memory that sealing has saved.
+	// MaxReleasesInFlight limits the objects that have left the release queue and are not deleted or purged yet. It keeps
+	// the deletion of a long history from taking the memory that sealing has saved.
 	MaxReleasesInFlight = 100_000
-	// smallPercent is the share of that limit up to which a deletion may use the limit a second time. The objects of a large
-	// deletion can fill the first for a day, while they wait for their purges.
+	// smallPercent is the share of that limit up to which a deletion may use the limit a second time. The objects of a
+	// large deletion can fill the first for a day, while they wait for their purges.
 	smallPercent = 10
 	// lostPageGraces is the number of grace periods for which a released reference waits for its lost page.
 	lostPageGraces = 7 * 24
@@ -32,8 +32,8 @@ type deletion struct {
 // release takes entries from the release queues, which marks their objects for deletion.
 //
 // A reference first waits until its objects can be deleted or must be purged, because they would only take memory until
-// then. The latest deletion goes first, because a large one takes days. The partitions of one deletion advance together,
-// in the order of their uploads, because they share objects.
+// then. The latest deletion goes first, because a large one takes days. The partitions of one deletion advance
+// together, in the order of their uploads, because they share objects.
 func (k *Keeper) release(ctx context.Context, view *fsm.View) error {
 	for start := time.Now(); time.Since(start) < stepTime; view = k.Metadata.View() {
 		k.observeDeletions(view)
@@ -61,8 +61,8 @@ func (k *Keeper) release(ctx context.Context, view *fsm.View) error {
 	return nil
 }
 
-// observeDeletions updates k.deletions. The node that served a deletion may have had a wrong clock, but a deletion that is
-// new to the Keeper has happened since it last looked.
+// observeDeletions updates k.deletions. The node that served a deletion may have had a wrong clock, but a deletion that
+// is new to the Keeper has happened since it last looked.
 func (k *Keeper) observeDeletions(view *fsm.View) {
 	nowMs, current := time.Now().UnixMilli(), make(map[int64]deletion)
 	for queue := range view.ReleaseQueues() {
@@ -92,8 +92,9 @@ func (k *Keeper) dueReleases(view *fsm.View) (heads []fsm.Reference) {
 	return heads
 }
 
-// releaseTask returns the task that releases the first n entries of a reference. If the page stays lost, the task discards
-// the reference instead, because deleted records must not stay forever. The audit then finds the objects as orphans.
+// releaseTask returns the task that releases the first n entries of a reference. If the page stays lost, the task
+// discards the reference instead, because deleted records must not stay forever. The audit then finds the objects as
+// orphans.
 func (k *Keeper) releaseTask(ref fsm.Reference, n int) task {
 	unseal := k.unsealTask(ref, forRelease, func(_ []fsm.PageEntry, i int) bool { return i < n })
 	waitedForPage := time.Since(time.UnixMilli(k.deletions[ref.DeletedMs].timeMs))/lostPageGraces >= k.cfg.Policy.ObjectGrace
@@ -104,7 +105,8 @@ func (k *Keeper) releaseTask(ref fsm.Reference, n int) task {
 		}
 		k.log.Warn("discarding the reference to a lost page whose records were deleted; the audit will delete their objects",
 			"object", ref.Object, "partition_id", ref.PartitionID)
-		_, err = k.propose(ctx, fsm.NewCommand(&metav1.DiscardReference{PartitionId: ref.PartitionID, Page: ref.Object, BaseOffset: ref.BaseOffset}))
+		discard := &metav1.DiscardReference{PartitionId: ref.PartitionID, Page: ref.Object, BaseOffset: ref.BaseOffset}
+		_, err = k.propose(ctx, fsm.NewCommand(discard))
 		return err
 	}}
 }

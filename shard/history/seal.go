@@ -14,7 +14,8 @@ import (
 // sealSettled seals the runs that are due in all partitions.
 func (k *Keeper) sealSettled(ctx context.Context, view *fsm.View) error {
 	now := time.Now()
-	// Only a survey finds the dead bytes that a repair or an old release has left, because the metadata has no time for them.
+	// Only a survey finds the dead bytes that a repair or an old release has left, because the metadata has no time for
+	// them.
 	surveyed := sync.OnceValue(func() map[uint32]*merge.Shard {
 		byNumber := make(map[uint32]*merge.Shard)
 		for _, s := range k.cfg.Policy.Survey(view, now, merge.Scope{}) {

@@ -55,8 +55,8 @@ func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 	return cmp.Or(err, k.finishSplit(ctx, s.footers))
 }
 
-// finishSplit handles the objects that are still split. If a page is in the way, the object waits like that page. Otherwise
-// it counts segments of a discarded reference, and its footer proves that to the state machine.
+// finishSplit handles the objects that are still split. If a page is in the way, the object waits like that page.
+// Otherwise it counts segments of a discarded reference, and its footer proves that to the state machine.
 func (k *Keeper) finishSplit(ctx context.Context, footers map[string][]*metav1.SegmentEntry) error {
 	view := k.Metadata.View()
 	var tasks []task

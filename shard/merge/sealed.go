@@ -2,8 +2,8 @@ package merge
 
 import "github.com/streamhouse/streamhouse/fsm"
 
-// MaxUnsealedSegments limits the segments of a topic that is unsealed so that it can be compacted. They take about 500 MB
-// of every node's memory.
+// MaxUnsealedSegments limits the segments of a topic that is unsealed so that it can be compacted. They take about 500
+// MB of every node's memory.
 const MaxUnsealedSegments = 1_000_000
 
 // TooLargeToUnseal reports whether a topic with sealed segments has too many segments to be compacted.
@@ -17,9 +17,9 @@ func TooLargeToUnseal(view *fsm.View, t *fsm.Topic) bool {
 	return segments > MaxUnsealedSegments && segments > elements
 }
 
-// countSealed counts an element of a partition's segments if it is a page reference, or if its object has sealed segments.
-// A survey sees only a part of such an object, and so cannot measure it. The object is unsealed soon after it gets dead
-// bytes.
+// countSealed counts an element of a partition's segments if it is a page reference, or if its object has sealed
+// segments. A survey sees only a part of such an object, and so cannot measure it. The object is unsealed soon after it
+// gets dead bytes.
 func (s *Shard) countSealed(view *fsm.View, seg *fsm.Segment) (counted bool) {
 	switch {
 	case seg.Sealed():

@@ -33,8 +33,8 @@ type Unread struct {
 // GaveUp reports whether so many downloads have failed that the other pages were not even tried.
 func (u *Unread) GaveUp() bool { return len(u.Failed) > maxFailures }
 
-// ReadPages calls visit with the entries of each reference that may have objects of the generations from first to last. It
-// does not call visit concurrently.
+// ReadPages calls visit with the entries of each reference that may have objects of the generations from first to last.
+// It does not call visit concurrently.
 func ReadPages(
 	ctx context.Context, b object.Getter, view *fsm.View, first, last uint32, visit func(*fsm.Reference, []fsm.PageEntry),
 ) (unread Unread) {

@@ -19,6 +19,8 @@ import (
 )
 
 const (
+	// NumCopies is how often a page is stored.
+	NumCopies  = 2
 	copySuffix = ".copy"
 	// maxBytes limits the size of a page. A full one has about 200 kB.
 	maxBytes = 8 << 20
@@ -35,7 +37,7 @@ func NewName(view *fsm.View) string {
 }
 
 // Copies returns the names of the objects that hold a page.
-func Copies(name string) [2]string { return [2]string{name, name + copySuffix} }
+func Copies(name string) [NumCopies]string { return [...]string{name, name + copySuffix} }
 
 // Of returns the page of which an object is a copy, or false if it is none.
 func Of(objectName string) (name string, ok bool) {

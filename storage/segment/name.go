@@ -12,8 +12,8 @@ import (
 // NameSuffix is the suffix of the name of every object that contains segments.
 const NameSuffix = ".seg"
 
-// Name returns the name of an object, in the form CLUSTER/gGENERATION/SHARD/ULID.seg. Generation 0 has the form of older
-// releases, CLUSTER/HH/SHARD/ULID.seg, in which HH is two hex digits of a hash.
+// Name returns the name of an object, in the form CLUSTER/gGENERATION/SHARD/ULID.seg. Generation 0 has the form of
+// older releases, CLUSTER/HH/SHARD/ULID.seg, in which HH is two hex digits of a hash.
 func Name(clusterID string, generation, shard uint32, id ulid.ULID) string {
 	s := id.String()
 	if generation == 0 {
