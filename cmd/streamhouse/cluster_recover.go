@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -44,6 +46,11 @@ type recoverJSON struct {
 	Registry             recoverRegistryJSON `json:"schema_registry"`
 	// PausedMirrors lists the mirrors that copy nothing until an operator resumes them.
 	PausedMirrors []string `json:"paused_mirrors"`
+	// UnauditedSegments is an upper limit for the sealed segments whose objects were not looked for. Records includes their
+	// records, but Objects does not include their objects.
+	UnauditedSegments int64 `json:"unaudited_segments"`
+	// SealedSegments is the number of all retained segments in pages.
+	SealedSegments int64 `json:"sealed_segments"`
 }
 
 type recoverRegistryJSON struct {
@@ -94,13 +101,20 @@ type recoverSkipJSON struct {
 	Reason string `json:"reason"`
 }
 
+// recoverOptions holds the flags of cluster recover.
+type recoverOptions struct {
+	store                          string
+	execute, acceptLoss, verifyAll bool
+	quietPeriod                    time.Duration
+	format                         output.Format
+}
+
 func (a *app) clusterRecover() *cobra.Command {
 	var (
-		store                string
-		timeout, quietPeriod time.Duration
-		execute, acceptLoss  bool
+		opts    recoverOptions
+		timeout time.Duration
 	)
-	format := output.Table
+	opts.format = output.Table
 	cmd := &cobra.Command{
 		Use:   "recover --object-store URL",
 		Short: "Recover a cluster from its object store after losing all nodes",
@@ -118,6 +132,10 @@ backup are missing, or if saved changes to the schema registry are lost. In the 
 cases, first check that the object store lists all of its objects, and add --accept-loss
 only if they are permanently lost.
 
+In a long history, the command looks only for the newest ten million objects, and assumes
+that the older ones exist. The plan says how many segments that leaves unchecked. Add
+--verify-all to look for all of them, which can take hours and may need a higher --timeout.
+
 Then start new nodes with empty data directories, the same --object-store and
 --cluster-name, and --bootstrap-expect. They bootstrap the cluster from the prepared
 metadata.`,
@@ -125,52 +143,56 @@ metadata.`,
   streamhouse cluster recover --object-store 's3://logs/prod?region=eu-central-1' --execute`,
 		Args: exactArgs(),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, _ []string) error {
-			if store == "" {
+			if opts.store == "" {
 				return usagef("--object-store is required")
 			}
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
-			return a.recoverCluster(ctx, store, execute, acceptLoss, quietPeriod, format)
+			return a.recoverCluster(ctx, opts)
 		}),
 	}
-	cmd.Flags().StringVar(&store, "object-store", "", "`URL` of the object store that the cluster used and that the new nodes will use")
-	cmd.Flags().BoolVar(&execute, "execute", false, "prepare the recovery instead of only showing the plan")
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "with --execute, continue even if objects or changes to the schema registry are missing")
-	durationFlag(cmd.Flags(), &quietPeriod, "settle", 10*time.Second, "with --execute, wait this long and fail if the cluster writes to the object store in that time")
+	cmd.Flags().StringVar(&opts.store, "object-store", "", "`URL` of the object store that the cluster used and that the new nodes will use")
+	cmd.Flags().BoolVar(&opts.execute, "execute", false, "prepare the recovery instead of only showing the plan")
+	cmd.Flags().BoolVar(&opts.acceptLoss, "accept-loss", false, "with --execute, continue even if objects or changes to the schema registry are missing")
+	cmd.Flags().BoolVar(&opts.verifyAll, "verify-all", false, "look for the objects of all sealed segments, not only for the newest ten million objects")
+	durationFlag(cmd.Flags(), &opts.quietPeriod, "settle", 10*time.Second, "with --execute, wait this long and fail if the cluster writes to the object store in that time")
 	durationFlag(cmd.Flags(), &timeout, "timeout", 4*time.Hour, "maximum time to wait for the command to complete")
-	cmd.Flags().VarP(&format, "output", "o", "output format: table, json or value")
+	cmd.Flags().VarP(&opts.format, "output", "o", "output format: table, json or value")
 	return cmd
 }
 
-func (a *app) recoverCluster(ctx context.Context, store string, execute, acceptLoss bool, quietPeriod time.Duration, format output.Format) error {
-	bucket, err := openStore(ctx, store)
+func (a *app) recoverCluster(ctx context.Context, opts recoverOptions) error {
+	bucket, err := openStore(ctx, opts.store)
 	if err != nil {
 		return err
 	}
-	cluster, err := bootstrap.RecoverableCluster(ctx, bucket, store)
+	cluster, err := bootstrap.RecoverableCluster(ctx, bucket, opts.store)
 	if err != nil {
 		return err
+	}
+	if opts.verifyAll {
+		cluster.AuditObjects = math.MaxInt
 	}
 	plan, err := recovery.NewPlan(ctx, bucket, cluster)
 	if err != nil {
 		return fmt.Errorf("cluster %s: %w", cluster.ID, err)
 	}
-	if execute && !acceptLoss {
+	if opts.execute && !opts.acceptLoss {
 		if err = plan.CheckComplete(); err != nil {
 			err = fmt.Errorf("%w; use --accept-loss to continue without them", err)
 		}
 	}
-	if execute && err == nil {
-		err = a.executeRecovery(ctx, bucket, plan, quietPeriod)
+	if opts.execute && err == nil {
+		err = a.executeRecovery(ctx, bucket, plan, opts.quietPeriod)
 	}
-	j := newRecoverJSON(cluster, plan, execute && err == nil)
-	if writeErr := a.writeRecovery(format, j); writeErr != nil {
+	j := newRecoverJSON(cluster, plan, opts.execute && err == nil)
+	if writeErr := a.writeRecovery(opts.format, j); writeErr != nil {
 		return errors.Join(err, writeErr)
 	}
 	if err != nil {
 		return fmt.Errorf("failed to prepare the recovery: %w", err)
 	}
-	if !execute {
+	if !opts.execute {
 		a.logf("nothing was changed; add --execute to apply this plan")
 		return nil
 	}
@@ -219,6 +241,12 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 			Schemas: p.View.Schemas().NumSchemas(), Versions: p.View.Schemas().NumVersions(),
 			LostChanges: p.LostSchemaChanges, Problems: append([]string{}, p.SchemaProblems...),
 		},
+	}
+	j.UnauditedSegments = p.Unaudited
+	for ref := range p.View.References() {
+		if ref.DeletedMs == 0 {
+			j.SealedSegments += ref.Page.Segments
+		}
 	}
 	if !p.LastUpload.IsZero() {
 		j.LastUploadTime = output.Time(p.LastUpload)
@@ -293,6 +321,20 @@ func lossText(j *recoverJSON) string {
 	return text
 }
 
+// contentsText describes what the recovery has found. It calls records readable only if it has looked for all their objects.
+func contentsText(j *recoverJSON) string {
+	objects, records := output.Count(j.Objects, "object"), output.Plural(j.Records, "record")
+	if j.UnauditedSegments > 0 {
+		return fmt.Sprintf("%s found, %d %s in the manifest\nNot checked: the objects of up to %s, which are assumed to exist. "+
+			"Add --verify-all to look for them.\n", objects, j.Records, records, output.Count(j.UnauditedSegments, "sealed segment"))
+	}
+	text := fmt.Sprintf("%s, %d readable %s\n", objects, j.Records, records)
+	if j.SealedSegments > 0 {
+		text += "The audit has looked for the objects of all sealed segments (" + strconv.FormatInt(j.SealedSegments, 10) + ").\n"
+	}
+	return text
+}
+
 // text returns a line about the schema registry, or "" if the cluster did not use it.
 func (r recoverRegistryJSON) text() string {
 	if r.Schemas == 0 && r.LostChanges == 0 {
@@ -319,8 +361,8 @@ func (a *app) writeRecovery(format output.Format, j *recoverJSON) error {
 		if j.Checkpoint != "" {
 			backupText = "metadata backup from " + j.CheckpointTime
 		}
-		_, err := fmt.Fprintf(a.stdout, "Cluster %s (%s), %s\n%s, %d readable %s\n%s%s\n",
-			j.ClusterID, j.ClusterName, backupText, output.Count(j.Objects, "object"), j.Records, output.Plural(j.Records, "record"), j.Registry.text(), lossText(j))
+		_, err := fmt.Fprintf(a.stdout, "Cluster %s (%s), %s\n%s%s%s\n",
+			j.ClusterID, j.ClusterName, backupText, contentsText(j), j.Registry.text(), lossText(j))
 		if err != nil {
 			return err
 		}

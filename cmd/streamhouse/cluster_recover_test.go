@@ -65,3 +65,17 @@ func TestRecoverReportsPausedMirrors(t *testing.T) {
 	require.Regexp(t, `"paused_mirrors": \[\s+"old"`, out.String())
 	require.Contains(t, out.String(), `"streamhouse mirror resume old"`)
 }
+
+func TestRecoverReportsUnauditedSegments(t *testing.T) {
+	plan := &recovery.Plan{View: fsm.New().View(), Report: &fsm.RecoveryReport{}, Unaudited: 4096}
+	for format, want := range map[output.Format]string{
+		output.Table: `Not checked: the objects of up to 4096 sealed segments.*--verify-all`,
+		output.JSON:  `"unaudited_segments": ?4096`,
+	} {
+		var out bytes.Buffer
+		a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
+		require.NoError(t, a.writeRecovery(format, newRecoverJSON(recovery.Cluster{}, plan, false)))
+		require.Regexp(t, want, out.String())
+		require.NotContains(t, out.String(), "readable")
+	}
+}
