@@ -24,7 +24,16 @@ func WritePage(w io.Writer, partitionID uint64, entries []PageEntry) error {
 
 // ReadPage returns the entries of a partition's page, which are adjacent. The error wraps ErrSnapshotCorrupt or
 // ErrSnapshotVersion, even if r has failed.
-func ReadPage(r io.Reader, partitionID uint64) (entries []PageEntry, err error) {
+func ReadPage(r io.Reader, partitionID uint64) ([]PageEntry, error) {
+	id, entries, err := ReadAnyPage(r)
+	if err == nil && id != partitionID {
+		return nil, corrupt("the page belongs to partition id %d; expected %d", id, partitionID)
+	}
+	return entries, err
+}
+
+// ReadAnyPage is like ReadPage, but accepts the page of any partition.
+func ReadAnyPage(r io.Reader) (partitionID uint64, entries []PageEntry, err error) {
 	err = readFramed(r, pageMagic, func(sr *snapshotReader) error {
 		raw, err := sr.next()
 		if err != nil {
@@ -34,13 +43,11 @@ func ReadPage(r io.Reader, partitionID uint64) (entries []PageEntry, err error) 
 		if err := proto.Unmarshal(raw, &h); err != nil {
 			return corrupt("header: %w", err)
 		}
-		if h.GetPartitionId() != partitionID {
-			return corrupt("the page belongs to partition id %d; expected %d", h.GetPartitionId(), partitionID)
-		}
+		partitionID = h.GetPartitionId()
 		entries, err = sr.pageEntries()
 		return err
 	})
-	return entries, err
+	return partitionID, entries, err
 }
 
 func (sr *snapshotReader) pageEntries() (entries []PageEntry, _ error) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -63,7 +64,7 @@ func (a *app) segmentCommand() *cobra.Command {
 	return parentCommand("segment", "Inspect objects in the object store",
 		`Inspect objects in the object store without a running cluster. Each object holds uploaded
 records from the partitions of one shard.`,
-		`  streamhouse segment inspect 'file:///var/lib/streamhouse/objects/01J…/3f/0/01J….seg'`,
+		`  streamhouse segment inspect 'file:///var/lib/streamhouse/objects/01J…/g417/0/01J….seg'`,
 		a.segmentInspect())
 }
 
@@ -74,12 +75,13 @@ func (a *app) segmentInspect() *cobra.Command {
 		Use:   "inspect URL",
 		Short: "Show and verify the contents of an object",
 		Long: `List the segments in an object and verify their checksums, offsets and index. The exit code
-is 1 if any part is corrupt.
+is 1 if any part is corrupt. For a page of the manifest (NAME.page or NAME.page.copy), verify
+the checksum of that copy, and list the segments that it refers to.
 
 URL is the URL of the object store with the object's name inserted before the "?". The command
 uses the same credentials as a node.`,
-		Example: `  streamhouse segment inspect 's3://logs/prod/01J…/3f/0/01J….seg?region=eu-central-1'
-  streamhouse segment inspect file:///var/lib/streamhouse/objects/01J…/3f/0/01J….seg`,
+		Example: `  streamhouse segment inspect 's3://logs/prod/01J…/g417/0/01J….seg?region=eu-central-1'
+  streamhouse segment inspect file:///var/lib/streamhouse/objects/01J…/g417/0/01J….seg`,
 		Args: exactArgs("URL"),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -109,6 +111,9 @@ func (a *app) inspect(ctx context.Context, rawURL string, f output.Format) error
 	attrs, err := bucket.Head(ctx, name)
 	if err != nil {
 		return err
+	}
+	if _, ok := page.Of(name); ok {
+		return a.inspectPage(ctx, bucket, rawURL, name, attrs.SizeBytes, f)
 	}
 	in, err := segment.Inspect(ctx, object.RangeReader{Getter: bucket}, name, attrs.SizeBytes)
 	if in == nil {
