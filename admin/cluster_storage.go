@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -26,13 +27,21 @@ func (a *Cluster) GetClusterStorage(ctx context.Context, _ *streamhousev1.GetClu
 		ObjectGraceMs: policy.ObjectGrace.Milliseconds(), PurgeWithinMs: policy.PurgeWithin.Milliseconds(),
 		HeldTopics: slices.DeleteFunc(merge.HeldTopics(view), func(name string) bool { return a.locator.IsHidden(ctx, access.Topic(name)) }),
 	}
-	s.ReleasedObjects, s.OldestMarkedMs = countReleased(view, now.Add(-policy.ObjectGrace), a.oldestOverdueMarkMs(ctx))
 	surveyed := make(map[uint32]*merge.Shard)
 	for _, sh := range policy.Survey(view, now, merge.Scope{}) {
 		surveyed[sh.Number] = sh
 	}
 	leaders := a.shardLeaders(ctx, view)
-	progress := a.queryMergeProgress(ctx, view, leaders)
+	metadataLeader, _ := a.meta.Leader()
+	reports := a.queryReports(ctx, append(slices.Collect(maps.Values(leaders)), metadataLeader))
+	s.ReleasedObjects, s.OldestMarkedMs = countReleased(view, now.Add(-policy.ObjectGrace), oldestOverdueMarkMs(reports[metadataLeader]))
+	var sealedShards []uint32
+	s.History, sealedShards = a.describeHistory(ctx, view)
+	addScrubProgress(s.History, sealedShards, leaders, reports)
+	if sizeBytes := historyReport(reports[metadataLeader]).GetBackupBytes(); sizeBytes > 0 {
+		s.History.BackupBytes = &sizeBytes
+	}
+	progress := reports.mergeProgress(view, leaders)
 	for _, sh := range view.Shards() {
 		found := cmp.Or(surveyed[sh.Number], &merge.Shard{Number: sh.Number}) // a survey omits the shards without partitions
 		s.Shards = append(s.Shards, describeStorage(found, leaders[sh.Number], progress[sh.Number]))
@@ -54,31 +63,35 @@ func describeStorage(sh *merge.Shard, leader string, progress mergeProgress) *st
 	return out
 }
 
-// countReleased counts the objects that await their deletion. The metadata may keep an object's mark after the
-// deletion, so an object counts as deleted after its grace period, unless the janitor is stuck at an older or equal
-// mark.
+// countReleased counts the objects that await their deletion, with an estimate for the release queue.
+//
+// Below fsm.FeatureLevelHistory, the metadata may keep an object's mark after the deletion, so an object counts as
+// deleted after its grace period, unless the janitor is stuck at an older or equal mark. From that level on, a mark goes
+// with its object, and its age proves nothing: the release queue backdates it to the deletion of the records.
 func countReleased(view *fsm.View, graceStart time.Time, oldestOverdueMarkMs int64) (objects, oldestMarkedMs int64) {
 	for range view.UnusedObjects() {
 		objects++
 	}
 	fromMs := cmp.Or(oldestOverdueMarkMs, graceStart.UnixMilli())
 	for o := range view.DroppedObjects() {
-		if o.DroppedMs >= fromMs {
+		if o.DroppedMs >= fromMs || view.FeatureLevel() >= fsm.FeatureLevelHistory {
 			objects++
 			oldestMarkedMs = min(cmp.Or(oldestMarkedMs, o.DroppedMs), o.DroppedMs)
 		}
 	}
-	return objects, oldestMarkedMs
+	var queued fsm.Usage
+	for queue := range view.ReleaseQueues() {
+		for i := range queue {
+			queued = queued.Plus(queue[i].Page.Usage)
+			oldestMarkedMs = min(cmp.Or(oldestMarkedMs, queue[i].DeletedMs), queue[i].DeletedMs)
+		}
+	}
+	return objects + queued.Objects(), oldestMarkedMs
 }
 
-// oldestOverdueMarkMs asks the metadata leader, whose janitor deletes the objects. It returns 0 if no deletion is
-// overdue, or if the leader does not say.
-func (a *Cluster) oldestOverdueMarkMs(ctx context.Context) int64 {
-	leader, ok := a.meta.Leader()
-	if !ok {
-		return 0
-	}
-	report := a.report(ctx, leader)
+// oldestOverdueMarkMs reads the report of the metadata leader, whose janitor deletes the objects. It returns 0 if no
+// deletion is overdue, or if the leader does not say.
+func oldestOverdueMarkMs(report *routing.NodeReport) int64 {
 	if report == nil || report.Merges == nil {
 		return 0
 	}

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -29,18 +28,30 @@ type mergeProgress struct {
 	LastFailure *routing.MergeFailure
 }
 
-// queryMergeProgress queries each of the given leaders for its report, and returns the result by shard.
-func (a *core) queryMergeProgress(ctx context.Context, view *fsm.View, leaders map[uint32]string) map[uint32]mergeProgress {
-	nodes := slices.Compact(slices.Sorted(maps.Values(leaders)))
+// nodeReports holds the result of report, by node id.
+type nodeReports map[string]*routing.NodeReport
+
+// queryReports queries each of the given nodes once. It ignores the id "".
+func (a *core) queryReports(ctx context.Context, nodes []string) nodeReports {
+	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
 	reports := make([]*routing.NodeReport, len(nodes))
 	forEachConcurrently(len(nodes), func(i int) {
 		if nodes[i] != "" {
 			reports[i] = a.report(ctx, nodes[i])
 		}
 	})
+	out := make(nodeReports, len(nodes))
+	for i, id := range nodes {
+		out[id] = reports[i]
+	}
+	return out
+}
+
+// mergeProgress returns what the given leaders have reported, by shard.
+func (r nodeReports) mergeProgress(view *fsm.View, leaders map[uint32]string) map[uint32]mergeProgress {
 	out := make(map[uint32]mergeProgress, len(leaders))
 	for number, leader := range leaders {
-		report := reports[slices.Index(nodes, leader)]
+		report := r[leader]
 		out[number] = mergeProgress{Obstacle: mergeObstacle(view.FeatureLevel(), leader, report), LastFailure: lastFailure(report, number)}
 	}
 	return out

@@ -3,7 +3,10 @@ package admin
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
+	"sync"
 	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -24,12 +27,16 @@ func (a *Topics) describeCompaction(ctx context.Context, t *locate.TopicInfo) []
 		leaders[p.Shard] = p.Leader
 	}
 	view := a.meta.View()
-	progress := a.queryMergeProgress(ctx, view, leaders)
+	progress := a.queryReports(ctx, slices.Collect(maps.Values(leaders))).mergeProgress(view, leaders)
 	config, _ := t.CompactionConfig()
 	policy, now := a.cfg.MergePolicy, time.Now()
 	out := make([]*streamhousev1.PartitionCompaction, len(t.Partitions))
+	tooLarge := sync.OnceValue(func() bool { return merge.TooLargeToUnseal(view, t.Topic) })
 	for i, p := range t.Partitions {
 		c := policy.Compaction(view, t.Topic, p.Partition, now)
+		if c.State == merge.CompactionUnsealing && tooLarge() {
+			c.State = merge.CompactionTooLarge
+		}
 		out[i] = &streamhousev1.PartitionCompaction{
 			State: c.State.String(), Explanation: explainCompaction(t.Topic, p.Partition, c, progress[p.Shard], now),
 			CompactedEndOffset: p.CompactedEnd, DirtyRatio: c.DirtyRatio, LastPassMs: p.CompactedMs, DueMs: c.DueSinceMs,
@@ -50,6 +57,8 @@ func explainCompaction(t *fsm.Topic, p *fsm.Partition, c merge.Compaction, progr
 		return "held since the upgrade"
 	case c.State == merge.CompactionHeld:
 		return progress.Obstacle // the feature level
+	case c.State == merge.CompactionUnsealing || c.State == merge.CompactionTooLarge:
+		return explainSealed(c.State) // The metadata leader unseals, so the obstacles of the shard do not apply yet.
 	}
 	config, _ := t.CompactionConfig()
 	text, f := explainState(config, p, c, now), progress.LastFailure
@@ -63,6 +72,15 @@ func explainCompaction(t *fsm.Topic, p *fsm.Partition, c merge.Compaction, progr
 	default:
 		return text + "; running or waiting for its turn"
 	}
+}
+
+// explainSealed says why a topic with sealed segments is not compacted, and what to do.
+func explainSealed(state merge.CompactionState) string {
+	if state == merge.CompactionTooLarge {
+		return fmt.Sprintf("a topic with more than %d segments is too large to unseal and is not compacted; "+
+			"delete its oldest records, or set cleanup.policy=delete", merge.MaxUnsealedSegments)
+	}
+	return "the first pass waits until the metadata leader has unsealed the history, which needs no action"
 }
 
 func explainState(config fsm.CompactionConfig, p *fsm.Partition, c merge.Compaction, now time.Time) string {

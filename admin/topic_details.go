@@ -66,7 +66,7 @@ func (a *Topics) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
 	var bucketBytes, retainedBytes int64
 	for p := range locate.PartitionsOf(view, t.PartitionIDs) {
 		u := reported[p.ID]
-		d.Segments += int64(len(p.Segments))
+		d.Segments += p.NumSegments()
 		bucketBytes += p.SegmentBytes()
 		retainedBytes += u.RetainedBytes
 		sum.Offsets += max(u.HighWatermark-p.LogStart, 0)

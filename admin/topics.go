@@ -157,7 +157,7 @@ func topicToProto(t *locate.TopicInfo) *streamhousev1.Topic {
 	for i, p := range t.Partitions {
 		out.Partitions[i] = &streamhousev1.Partition{
 			Partition: p.Number, Id: p.ID, Shard: p.Shard, LogStartOffset: p.LogStart, UploadedEndOffset: p.UploadedEnd,
-			Segments: int64(len(p.Segments)), SegmentBytes: p.SegmentBytes(), Leader: p.Leader, Replicas: p.Replicas, Pinned: p.Pinned,
+			Segments: p.NumSegments(), SegmentBytes: p.SegmentBytes(), Leader: p.Leader, Replicas: p.Replicas, Pinned: p.Pinned,
 		}
 	}
 	return out

@@ -20,13 +20,62 @@ type Storage struct {
 	// ReleasedObjects is the number of objects that hold no live records, and only await their deletion. The shards do
 	// not count them.
 	ReleasedObjects int64
-	// OldestMarked is when the oldest of those objects was marked for deletion, or the zero time if none is marked.
+	// OldestMarked is when the oldest of those objects was marked for deletion or joined the release queue, or the zero
+	// time if there is none.
 	OldestMarked time.Time
 	// ObjectGrace and PurgeWithin are the responding node's --object-grace and --purge-within.
 	ObjectGrace, PurgeWithin time.Duration
 	// HeldTopics lists the topics whose compaction is held; see [TopicChange]. It omits the topics that the caller may not
 	// describe.
 	HeldTopics []string
+	// History is nil if the responding node runs a version that does not report it.
+	History *History
+}
+
+// History describes which part of the manifest is in memory and which is sealed into pages, and how much of the history
+// has been checked.
+type History struct {
+	// EntriesInMemory counts the entries that every node holds: the segments that are not sealed, and the page references.
+	EntriesInMemory int64
+	// SealedSegments counts the retained segments whose entries are in pages. QueuedSegments counts those whose records
+	// were deleted, and that wait in the release queue.
+	SealedSegments, QueuedSegments int64
+	// PageReferences includes those in the release queue. PageBytes is the size of one copy of their pages.
+	PageReferences, PageBytes int64
+	// Obstacle explains why nothing is sealed. It is empty if no obstacle is known.
+	Obstacle string
+	// BackupBytes is the size of the last metadata backup, or nil if the metadata leader did not report one.
+	BackupBytes *int64
+	// NewestGeneration is the generation of new objects, and UnsweptGenerations is the number of generations that are not
+	// swept. Both are 0 below feature level 19.
+	NewestGeneration, UnsweptGenerations uint32
+	// AuditRatio is the share of the swept generations that the audit's current pass has covered. It is 1 between two
+	// passes, and 0 before the first.
+	AuditRatio float64
+	// Audited is when the audit last finished a pass, or the zero time if it never has.
+	Audited time.Time
+	// ListedWhole is true if the cluster is so small that each pass of the audit is a single listing.
+	ListedWhole bool
+	// ScrubbedSegments counts the sealed segments that the scrubbers' current passes have checked. It is nil if a leader
+	// of sealed segments did not report.
+	ScrubbedSegments *int64
+	// Scrubbed is the earliest end of those leaders' last full passes. It is the zero time if one of them has finished no
+	// pass, or did not report.
+	Scrubbed time.Time
+	// ScrubObstacle explains why ScrubbedSegments is nil or cannot reach SealedSegments. It is empty otherwise.
+	ScrubObstacle string
+	// CompactedTopics is sorted by name. It omits the topics that the caller may not describe.
+	CompactedTopics []SealedCompactedTopic
+}
+
+// SealedCompactedTopic is a topic that became compacted after it was sealed. Its compaction waits until it is unsealed.
+type SealedCompactedTopic struct {
+	// Name is the name of the topic. State is "unsealing", or "too_large" if the topic has too many segments to unseal.
+	Name, State string
+	// Segments counts all segments of the topic, and SealedSegments those that are sealed.
+	Segments, SealedSegments int64
+	// Explanation says in human-readable form what the compaction waits for, and what to do.
+	Explanation string
 }
 
 // ShardStorage describes the objects that hold a shard's live records.
@@ -70,8 +119,8 @@ type MergeFailure struct {
 
 // Compaction describes how far a partition is compacted. It covers only the uploaded records.
 type Compaction struct {
-	// State is "held", "clean", "too_young", "below_ratio", "settling", "due" or "open_transaction". Later versions may add
-	// states.
+	// State is "held", "clean", "too_young", "below_ratio", "settling", "due", "open_transaction", "unsealing" or
+	// "too_large". Later versions may add states.
 	State string
 	// Explanation says in human-readable form what the next pass is waiting for.
 	Explanation string
@@ -97,13 +146,33 @@ func (a *Admin) ClusterStorage(ctx context.Context) (Storage, error) {
 	}
 	s := Storage{
 		Time: time.UnixMilli(res.GetTimeMs()), ObjectStore: res.GetObjectStore(), Outdated: res.GetOutdated(), HeldTopics: res.GetHeldTopics(),
-		ReleasedObjects: res.GetReleasedObjects(), OldestMarked: optionalTime(res.GetOldestMarkedMs()),
+		ReleasedObjects: res.GetReleasedObjects(), OldestMarked: optionalTime(res.GetOldestMarkedMs()), History: historyFrom(res.GetHistory()),
 		ObjectGrace: time.Duration(res.GetObjectGraceMs()) * time.Millisecond, PurgeWithin: time.Duration(res.GetPurgeWithinMs()) * time.Millisecond,
 	}
 	for _, sh := range res.GetShards() {
 		s.Shards = append(s.Shards, shardStorageFrom(sh))
 	}
 	return s, nil
+}
+
+func historyFrom(h *streamhousev1.HistoryStatus) *History {
+	if h == nil {
+		return nil
+	}
+	out := &History{
+		EntriesInMemory: h.GetEntriesInMemory(), SealedSegments: h.GetSealedSegments(), QueuedSegments: h.GetQueuedSegments(),
+		PageReferences: h.GetPageReferences(), PageBytes: h.GetPageBytes(), Obstacle: h.GetObstacle(), BackupBytes: h.BackupBytes,
+		NewestGeneration: h.GetNewestGeneration(), UnsweptGenerations: h.GetUnsweptGenerations(),
+		AuditRatio: h.GetAuditRatio(), Audited: optionalTime(h.GetAuditedMs()), ListedWhole: h.GetListedWhole(),
+		ScrubbedSegments: h.ScrubbedSegments, Scrubbed: optionalTime(h.GetScrubbedMs()), ScrubObstacle: h.GetScrubObstacle(),
+	}
+	for _, t := range h.GetCompactedTopics() {
+		out.CompactedTopics = append(out.CompactedTopics, SealedCompactedTopic{
+			Name: t.GetName(), State: t.GetState(), Segments: t.GetSegments(), SealedSegments: t.GetSealedSegments(),
+			Explanation: t.GetExplanation(),
+		})
+	}
+	return out
 }
 
 func shardStorageFrom(s *streamhousev1.ShardStorage) ShardStorage {

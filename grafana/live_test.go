@@ -181,10 +181,11 @@ func (l *liveTest) queryNow(ctx context.Context, expr string) (model.Vector, err
 }
 
 // quietPanels lists the required panels that only need to have data. The workload has no long replay, no late responses,
-// no lasting fault and no upgrade. Without a fault, a transaction is delayed too briefly for a scrape to see it.
+// no lasting fault, no upgrade and no sealed history. Without a fault, a transaction is delayed too briefly for a scrape
+// to see it.
 var quietPanels = []string{
 	"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics", "Delayed transactions",
-	"Schemas: wait for the backup",
+	"Schemas: wait for the backup", "Entries in memory", "Segments in pages", "Size of the pages", "Audit progress", "Scrubber progress",
 }
 
 // allPanelsNonZero checks that each query of the required panels has been above 0 at some point.
@@ -297,6 +298,8 @@ func (l *liveTest) exportedLabels(t *testing.T) map[string]map[string]bool {
 	out := map[string]map[string]bool{ // A small, healthy cluster lacks these series.
 		"ALERTS": {"alertname": true, "alertstate": true, "severity": true, "job": true, "limit": true},
 		"streamhouse_consumer_lag_omitted_records": {"topic": true, "consumer_group": true},
+		"streamhouse_compaction_blocked_segments":  {"job": true, "topic": true},
+		"streamhouse_history_lost_segments":        {"job": true, "topic": true, "partition": true, "offsets": true, "page": true},
 	}
 	for _, s := range series {
 		name := string(s[model.MetricNameLabel])
@@ -384,6 +387,9 @@ func (l *liveTest) runRules(t *testing.T) {
 	t.Helper()
 	all := rules(t)
 	for _, r := range all {
+		if r.Alert == "CompactionBlocked" || r.Alert == "PageLost" {
+			continue // Their metrics have series only during the fault.
+		}
 		for _, e := range ruleExprs(t, r) {
 			_, err := l.queryNow(t.Context(), e)
 			require.NoError(t, err, "%s: %s", r.name(), e)

@@ -60,7 +60,9 @@ func TestMetricsAreDocumented(t *testing.T) {
 		for name := range docs {
 			missing[name] = true
 		}
-		delete(missing, "streamhouse_history_lost_segments") // has no series unless data is lost
+		// These have series only during a fault. The tests in shard/history and broker/scrub check them.
+		delete(missing, "streamhouse_compaction_blocked_segments")
+		delete(missing, "streamhouse_history_lost_segments")
 		for _, n := range c.Nodes {
 			m, err := n.Metrics(ctx)
 			if err != nil {

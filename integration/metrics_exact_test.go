@@ -109,6 +109,24 @@ func (w *workload) expectations() []expectation {
 	return slices.Concat(w.producerExpectations(), w.shardLogExpectations(),
 		// This workload rewrites nothing. TestOperatorSeesFailingRewrites checks the other metrics of rewrites.
 		expectSums("streamhouse_metadata_segments", map[string]float64{`shard="0"`: segments}),
+		// No generation is swept within an hour, so nothing is sealed. The tests in shard/history check the other values.
+		expectSums("streamhouse_history_sealed_segments_total", map[string]float64{"": 0}),
+		expectSums("streamhouse_history_unsealed_segments_total", map[string]float64{`reason="release"`: 0}),
+		expectSums("streamhouse_history_errors_total", map[string]float64{"": 0}),
+		[]expectation{
+			onAllNodes("streamhouse_history_entries", fmt.Sprintf("== %v", segments)),
+			onAllNodes("streamhouse_history_segments", `{state="sealed"} == 0`),
+			onAllNodes("streamhouse_history_segments", `{state="queued"} == 0`),
+			onAllNodes("streamhouse_history_page_references", "== 0"),
+			onAllNodes("streamhouse_history_page_bytes", "== 0"),
+			onAllNodes("streamhouse_history_newest_generation", "== 1"),
+			onAllNodes("streamhouse_history_unswept_generations", "== 2"),
+			onAllNodes("streamhouse_history_audit_progress_ratio", "== 0"),
+			onAllNodes("streamhouse_history_audit_timestamp_seconds", "== 0"),
+			{"streamhouse_compaction_blocked_segments", "count(streamhouse_compaction_blocked_segments) or vector(0)", 0},
+			{"streamhouse_metadata_checkpoint_bytes", "count(streamhouse_metadata_checkpoint_bytes > 0)", 1}, // on the leader only
+			onAllNodes("streamhouse_janitor_scan_requests_total", ">= 0"),
+		},
 		expectSums("streamhouse_consumer_records_total", w.consumed),
 		expectSums("streamhouse_consumer_errors_total", w.consumeErrors),
 		expectSums("streamhouse_consumer_lag", map[string]float64{

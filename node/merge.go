@@ -6,8 +6,10 @@ import (
 	"slices"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/history"
 	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -35,6 +37,7 @@ func (n *Node) newMerger() {
 		Scheduler:     n.uploads,
 		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,
 	})
+	history.RegisterSummary(n.reg, n.group.View, n.cfg.MetricsTopics)
 }
 
 // startMerger starts merging, purging and compacting the objects of the shards that this node leads.
@@ -53,6 +56,22 @@ func (n *Node) mergeReport() *routing.MergeReport {
 	for _, number := range slices.Sorted(maps.Keys(failures)) {
 		f := failures[number]
 		r.Failures = append(r.Failures, routing.MergeFailure{Shard: number, TimeMs: f.Time.UnixMilli(), Reason: f.Reason.String(), Message: f.Err.Error()})
+	}
+	return r
+}
+
+// historyReport describes this node's backups and its scrubber to the node that serves cluster storage.
+func (n *Node) historyReport() *streamhousev1.HistoryReport {
+	if !n.serving.Load() { // both start after the server that asks for this report
+		return nil
+	}
+	p := n.scrubber.Progress()
+	r := &streamhousev1.HistoryReport{
+		BackupBytes: n.checkpointer.LastBackupBytes(), ScrubDisabled: !p.Enabled,
+		SealedSegments: p.TotalSegments, ScrubbedSegments: p.CoveredSegments,
+	}
+	if !p.LastPassEnd.IsZero() {
+		r.ScrubbedMs = p.LastPassEnd.UnixMilli()
 	}
 	return r
 }

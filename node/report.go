@@ -26,6 +26,7 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		Announce:           n.gossip.SetRejectsWrites,
 		ShardLimits:        n.shards.ShardLimits,
 		Merges:             n.mergeReport,
+		History:            n.historyReport,
 		Disk:               n.shards.DiskUsage,
 		LogOutputBlocked:   n.logOutputBlocked,
 		ConnectionProblem:  n.ports.gate.Problem,

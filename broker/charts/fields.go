@@ -141,6 +141,19 @@ var (
 	hedgesWon      = metricField(&schema{}, "cache_hedges_won_total")
 )
 
+// The fields of a long history. Every node derives most of them from its metadata.
+var (
+	historyEntries     = metricField(&schema{kind: maxGauge}, "history_entries")
+	pageReferences     = metricField(&schema{kind: maxGauge}, "history_page_references")
+	pagedSegments      = metricField(&schema{kind: maxGauge}, "history_segments", "state")
+	pageBytes          = metricField(&schema{kind: maxGauge}, "history_page_bytes")
+	backupBytes        = metricField(&schema{kind: maxGauge}, "metadata_checkpoint_bytes")
+	newestGeneration   = metricField(&schema{kind: maxGauge}, "history_newest_generation")
+	unsweptGenerations = metricField(&schema{kind: maxGauge}, "history_unswept_generations")
+	auditProgress      = metricField(&schema{kind: maxGauge}, "history_audit_progress_ratio")
+	scrubProgress      = metricField(&schema{kind: maxGauge}, "scrub_sealed_progress_ratio")
+)
+
 // oldestOpenTransaction is reported by a sampling.Source, which may omit the topics without an open transaction.
 var oldestOpenTransaction = addField(&schema{kind: maxGauge, labels: byTopic, maxSeries: 200, maxColumns: 20, selected: true},
 	Field{id: string(sampling.OldestOpenTransaction)})

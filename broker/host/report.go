@@ -42,6 +42,8 @@ type Reporter struct {
 	CertificateProblem func() string
 	// Merges returns the state of the node's merges. It may be nil.
 	Merges func() *routing.MergeReport
+	// History returns the value of routing.NodeReport.History. It may be nil.
+	History func() *streamhousev1.HistoryReport
 	// Disk returns the usage of the node's disk. It may be nil.
 	Disk func() routing.DiskUsage
 	// ShardLimits returns the usage of the limits of the shards that the node leads. It may be nil.
@@ -93,6 +95,9 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	}
 	if r.Merges != nil {
 		out.Merges = r.Merges()
+	}
+	if r.History != nil {
+		out.History = r.History()
 	}
 	if r.Busy != nil {
 		out.Busy, out.BusiestTopic = r.Busy()

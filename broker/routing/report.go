@@ -26,6 +26,8 @@ type NodeReport struct {
 	CertificateError string
 	// Merges is nil if the node runs a release without merges.
 	Merges *MergeReport
+	// History is nil if the node is starting, or runs a release without sealed history.
+	History *streamhousev1.HistoryReport
 	// Disk is zero if the node cannot query its disk or runs a release that does not report it.
 	Disk DiskUsage
 	// ShardLimits covers the shards that the node leads. It omits unused limits.
@@ -106,7 +108,7 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 		Version: r.Version, Refusal: streamhousev1.ErrorReason(r.RejectReason), RefusalMessage: r.RejectMessage,
 		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
 		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes, ShardLimits: shardLimitsToProto(r.ShardLimits),
-		Busy: r.Busy, BusiestTopic: r.BusiestTopic,
+		Busy: r.Busy, BusiestTopic: r.BusiestTopic, History: r.History,
 		LogOutputBlocked: r.LogOutputBlocked, ConnectionError: r.ConnectionError, LinkFaults: r.LinkFaults,
 		ReplicaError: strings.ToValidUTF8(r.ReplicaError, "?"), // It contains paths, which can be any bytes.
 	}
@@ -116,7 +118,7 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 	return &NodeReport{
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
-		Busy: r.GetBusy(), BusiestTopic: r.GetBusiestTopic(),
+		Busy: r.GetBusy(), BusiestTopic: r.GetBusiestTopic(), History: r.GetHistory(),
 		ShardLimits: shardLimitsFromProto(r.GetShardLimits()), LogOutputBlocked: r.GetLogOutputBlocked(),
 		ConnectionError: r.GetConnectionError(), ReplicaError: r.GetReplicaError(), LinkFaults: r.GetLinkFaults(),
 		Merges: mergeReportFromProto(r.GetMerges()),

@@ -325,6 +325,9 @@ func (n *Node) GetClusterStorage(context.Context, *streamhousev1.GetClusterStora
 	return &streamhousev1.GetClusterStorageResponse{
 		TimeMs: createdMs, ObjectStore: "file:///store", ObjectGraceMs: time.Hour.Milliseconds(), PurgeWithinMs: 24 * time.Hour.Milliseconds(),
 		Shards: []*streamhousev1.ShardStorage{{Shard: 0, Leader: "n1"}},
+		History: &streamhousev1.HistoryStatus{
+			BackupBytes: new(int64(512)), NewestGeneration: 1, UnsweptGenerations: 2, ListedWhole: true, ScrubbedSegments: new(int64(0)),
+		},
 	}, nil
 }
 

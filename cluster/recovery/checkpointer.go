@@ -80,8 +80,8 @@ type Checkpointer struct {
 	// last and lastAt are the metadata that this node's last backup covers, and its time. Only Run and Flush use lastAt.
 	last   atomic.Pointer[fsm.View]
 	lastAt time.Time
-	// lastBytes is the size of that backup. Only Run and Flush use it.
-	lastBytes int
+	// lastBytes is the size of that backup.
+	lastBytes atomic.Int64
 	// changedAt is the time of the oldest topic change that is not backed up yet, in Unix nanoseconds, or 0 if there is
 	// none.
 	changedAt atomic.Int64
@@ -113,12 +113,39 @@ func NewCheckpointer(cfg Config) (*Checkpointer, error) {
 		Name: "streamhouse_metadata_checkpoint_pending_seconds",
 		Help: "Age in seconds of the oldest topic change that is not in a metadata backup yet. Zero on nodes other than the metadata leader.",
 	}, c.pendingSeconds)
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(backupSize{c})
+	}
 	return c, nil
 }
 
 // LastBackup returns the metadata in the last backup that this node wrote as the current leader, or nil if there is
 // none. Every later backup, by any node, includes the changes in that view. It is safe for concurrent use.
 func (c *Checkpointer) LastBackup() *fsm.View { return c.last.Load() }
+
+// LastBackupBytes returns the size of that backup, or 0 if there is none. It is safe for concurrent use.
+func (c *Checkpointer) LastBackupBytes() int64 {
+	if c.last.Load() == nil {
+		return 0
+	}
+	return c.lastBytes.Load()
+}
+
+var backupSizeDesc = prometheus.NewDesc("streamhouse_metadata_checkpoint_bytes",
+	"Size in bytes of the last metadata backup. Only the metadata leader exports it, once it has written one.", nil, nil)
+
+// backupSize is a gauge that is absent while its value is unknown.
+type backupSize struct{ c *Checkpointer }
+
+// Describe implements prometheus.Collector.
+func (backupSize) Describe(ch chan<- *prometheus.Desc) { ch <- backupSizeDesc }
+
+// Collect implements prometheus.Collector.
+func (b backupSize) Collect(ch chan<- prometheus.Metric) {
+	if sizeBytes := b.c.LastBackupBytes(); sizeBytes > 0 {
+		ch <- prometheus.MustNewConstMetric(backupSizeDesc, prometheus.GaugeValue, float64(sizeBytes))
+	}
+}
 
 func (c *Checkpointer) pendingSeconds() float64 {
 	at := c.changedAt.Load()
@@ -188,7 +215,7 @@ func (c *Checkpointer) due(now time.Time) bool {
 	}
 	v, last := c.cfg.Metadata.View(), c.last.Load()
 	spacing := time.Duration((v.NumPartitions()+v.NumPlacements())/itemsPerTick) * checkpointTick
-	spacing = max(spacing, min(time.Duration(c.lastBytes/bytesPerTick)*checkpointTick, maxSizeSpacing))
+	spacing = max(spacing, min(time.Duration(c.lastBytes.Load()/bytesPerTick)*checkpointTick, maxSizeSpacing))
 	switch {
 	case v.ClusterID() == "":
 		return false
@@ -238,8 +265,9 @@ func (c *Checkpointer) write(ctx context.Context) error {
 		return err
 	}
 	c.backupsWritten.Inc()
+	c.lastBytes.Store(int64(data.Len()))
 	c.last.Store(covered)
-	c.lastAt, c.lastBytes = start, data.Len()
+	c.lastAt = start
 	c.changedAt.Store(0)
 	c.log.Debug("wrote a metadata backup", "index", v.Index(), "bytes", data.Len())
 	attemptCtx, cancel := context.WithTimeout(ctx, callTimeout)

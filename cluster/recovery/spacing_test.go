@@ -30,12 +30,12 @@ func TestBackupIntervalScalesWithTheLastBackup(t *testing.T) {
 	require.NoError(t, err)
 	data, err := get(t.Context(), b, newestName(all), maxMetaBytes)
 	require.NoError(t, err)
-	require.Len(t, data, c.lastBytes)
+	require.Len(t, data, int(c.LastBackupBytes()))
 
 	m.create("new")
 	require.True(t, c.due(c.lastAt), "a small backup causes no delay")
 	for size, want := range map[int]time.Duration{15_500_000: 15 * time.Second, 1 << 30: maxSizeSpacing} {
-		c.lastBytes = size
+		c.lastBytes.Store(int64(size))
 		require.False(t, c.due(c.lastAt.Add(want-time.Millisecond)))
 		require.True(t, c.due(c.lastAt.Add(want)))
 	}

@@ -29,6 +29,8 @@ type storageJSON struct {
 	OldestMarked    string             `json:"oldest_marked,omitempty"`
 	HeldTopics      []string           `json:"held_topics"`
 	Shards          []shardStorageJSON `json:"shards"`
+	// History is null if the node runs a version that does not report it.
+	History *historyJSON `json:"history"`
 }
 
 type usageJSON struct {
@@ -64,6 +66,7 @@ func newStorageJSON(s client.Storage) storageJSON {
 	j := storageJSON{
 		Time: output.Time(s.Time), ObjectStore: s.ObjectStore, Outdated: s.Outdated, Total: totalUsage(s.Shards), ReleasedObjects: s.ReleasedObjects,
 		OldestMarked: optionalTime(s.OldestMarked), HeldTopics: append([]string{}, s.HeldTopics...), Shards: []shardStorageJSON{},
+		History: newHistoryJSON(s.History),
 	}
 	for _, sh := range s.Shards {
 		shard := shardStorageJSON{
@@ -118,7 +121,13 @@ records. The leader of a shard rewrites objects for four reasons:
 An object without live records is deleted after --object-grace. It is counted under "To
 delete", and not in its shard.
 
-The figures come from the metadata, so they are complete even if a leader is down. A leader
+Every node holds the entries of the manifest in memory until their generation is swept. They
+are then sealed into pages in the bucket, and only a reference to each page stays in memory.
+Deleted segments leave their pages through the release queue. The audit checks that the
+objects of swept generations exist, and the scrubber reads them.
+
+The size of the last metadata backup and the scrubber's progress come from the leaders. The
+other figures come from the metadata, so they are complete even if a leader is down. A leader
 remembers the last error until it loses the shard, also if a later attempt succeeded.`,
 		Example: `  streamhouse cluster storage
   streamhouse cluster storage -o json | jq .total.dead_bytes`,
@@ -197,6 +206,7 @@ func (a *app) storageSummary(s client.Storage) *output.Rows {
 		}
 		rows.Add("Compaction", fmt.Sprintf("held since the upgrade for %s; enable it with %s", list, enableCompactionCommand("NAME")))
 	}
+	a.addHistoryRows(rows, s.History, s.Time)
 	return rows
 }
 

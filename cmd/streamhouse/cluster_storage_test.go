@@ -29,6 +29,13 @@ func TestStorageOutput(t *testing.T) {
 	storage := client.Storage{
 		Time: now, ObjectStore: "s3://bucket", ReleasedObjects: 17, OldestMarked: now.Add(-52 * time.Minute),
 		ObjectGrace: time.Hour, PurgeWithin: 24 * time.Hour, HeldTopics: []string{"prices", "profiles"},
+		History: &client.History{
+			EntriesInMemory: 53, SealedSegments: 900, QueuedSegments: 12, PageReferences: 2, PageBytes: 48 << 10, BackupBytes: new(int64(9000)),
+			NewestGeneration: 417, UnsweptGenerations: 2, AuditRatio: 0.9999, Audited: now.Add(-72 * time.Hour), ScrubbedSegments: new(int64(90)),
+			CompactedTopics: []client.SealedCompactedTopic{
+				{Name: "users", State: "unsealing", Segments: 40, SealedSegments: 30, Explanation: "the first pass waits"},
+			},
+		},
 		Shards: []client.ShardStorage{
 			{
 				Number: 0, Leader: "n1", Objects: 120, Segments: 950, LiveBytes: 3 << 30, DeadBytes: 1 << 30, DeadSince: now.Add(-26 * time.Hour),
@@ -44,4 +51,17 @@ func TestStorageOutput(t *testing.T) {
 		require.NoError(t, (&app{stdout: output.Pipe{W: &out}}).showStorage(format, storage))
 		golden(t, name, out.String())
 	}
+}
+
+func TestStorageNeverShowsUnknownAsZero(t *testing.T) {
+	show := func(format output.Format, h *client.History) string {
+		var out bytes.Buffer
+		require.NoError(t, (&app{stdout: output.Pipe{W: &out}}).showStorage(format, client.Storage{History: h}))
+		return out.String()
+	}
+	require.Regexp(t, `Manifest +unknown`, show(output.Table, nil))
+	require.Regexp(t, `"history": ?null`, show(output.JSON, nil))
+	h := &client.History{SealedSegments: 9, PageReferences: 1, NewestGeneration: 5, UnsweptGenerations: 2, ScrubObstacle: "no leader"}
+	require.Regexp(t, `(?s)Last backup +unknown.*no pass has finished yet.*Scrubber +unknown; no leader`, show(output.Table, h))
+	require.Regexp(t, `(?s)"backup_bytes": ?null.*"scrubbed_segments": ?null`, show(output.JSON, h))
 }

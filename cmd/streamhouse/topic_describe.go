@@ -51,7 +51,8 @@ func (a *app) writeCompaction(t client.Topic, now time.Time) error {
 			continue
 		}
 		dirty, lastPass := "", "never"
-		if c.State != "held" { // the node does not measure a partition that it may not compact
+		// The node does not measure a partition that it may not compact.
+		if c.State != "held" && c.State != "unsealing" && c.State != "too_large" {
 			dirty = fmt.Sprintf("%.0f%%", math.Floor(100*c.DirtyRatio))
 		}
 		if !c.LastPass.IsZero() {

@@ -258,7 +258,7 @@ func (s *Server) listPartitions(ctx context.Context, in *listPartitionsInput) (*
 			Partition: p.Number, Shard: p.Shard, Pinned: p.Pinned, Leader: p.Leader, Replicas: p.Replicas,
 			LogStartOffset: Offset(p.LogStart), HighWatermark: (*Offset)(p.HighWatermark), UploadedEndOffset: Offset(p.UploadedEnd),
 			LastStableOffset: (*Offset)(p.LastStable), LogEndOffset: (*Offset)(p.LogEnd),
-			BucketBytes: p.SegmentBytes(), Segments: len(p.Segments), SizeBytes: p.RetainedBytes,
+			BucketBytes: p.SegmentBytes(), Segments: int(p.NumSegments()), SizeBytes: p.RetainedBytes,
 		})
 	}
 	return out, nil

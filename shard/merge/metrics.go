@@ -102,8 +102,9 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 			gauge(dueDesc, secondsSince(s.Due[reason].SinceMs), shard, reason.String())
 		}
 		for i := range s.compactions {
-			// Ratios cannot be summed, so the topics without their own series are omitted.
-			if c := &s.compactions[i]; m.topics.Label(c.rules.name) != topiclabel.Other {
+			// Ratios cannot be summed, so the topics without their own series are omitted. A partition with sealed
+			// segments is not measured.
+			if c := &s.compactions[i]; c.State != CompactionUnsealing && m.topics.Label(c.rules.name) != topiclabel.Other {
 				gauge(dirtyRatioDesc, c.DirtyRatio, c.rules.name, strconv.Itoa(int(c.Number)))
 			}
 		}
