@@ -113,6 +113,9 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	covered = append(covered, "ConnectionsRejected", "ConnectionsDropped", "GossipPacketsLost")
 	// The controller avoids an unfit node, so no fault here makes it fail for long. cluster_test.yml covers the rule.
 	covered = append(covered, "ControllerFailing")
+	// These need a million segments, or a page that has lost both copies. history_test.yml covers the rules, and the tests
+	// in shard/history and broker/scrub their metrics.
+	covered = append(covered, "ManifestLarge", "CompactionBlocked", "PageLost")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
 

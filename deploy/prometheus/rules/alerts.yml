@@ -581,8 +581,39 @@ groups:
           severity: warning
         annotations:
           summary: "Unused objects are not being deleted"
-          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}An object should have been deleted {{ $value | humanizeDuration }} ago. The object store rejects deletes, or metadata backups fail.{{ end }}"
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}An object should have been deleted {{ $value | humanizeDuration }} ago. The object store rejects deletes, metadata backups fail, or the release queue is behind.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ObjectDeletionLate.md
+
+  - name: streamhouse-history
+    rules:
+      # A healthy cluster has at most 400,000 entries after a year. Every node exports the gauge, so no leader is needed.
+      - alert: ManifestLarge
+        expr: max by (job) (streamhouse_history_entries) > 1000000
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The manifest takes too much memory"
+          description: "Every node holds {{ $value | humanize }} entries of the manifest in memory, at about 480 bytes each. Sealing has stalled, or compacted topics are large."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ManifestLarge.md
+      - alert: CompactionBlocked
+        expr: max by (job, topic) (streamhouse_compaction_blocked_segments) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Topic {{ $labels.topic }} is too large to compact"
+          description: "Topic {{ $labels.topic }} has {{ $value | humanize }} segments, which is too many to unseal. It keeps the older values of its keys, including deleted ones."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/CompactionBlocked.md
+      # Several nodes may have found the same range.
+      - alert: PageLost
+        expr: max by (job, topic, partition, offsets, page) (streamhouse_history_lost_segments) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Offsets {{ $labels.offsets }} of topic {{ $labels.topic }}, partition {{ $labels.partition }}, cannot be read"
+          description: "Both copies of the page {{ $labels.page }} are corrupt or missing. The objects of its {{ $value }} segments stay in the bucket. Restore an earlier version of either copy."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/PageLost.md
 
   - name: streamhouse-transactions
     rules:

@@ -111,7 +111,7 @@ tests:
           - exp_labels: {severity: warning, job: streamhouse}
             exp_annotations:
               summary: "Unused objects are not being deleted"
-              description: "An object should have been deleted 1h 20m 0s ago. The object store rejects deletes, or metadata backups fail."
+              description: "An object should have been deleted 1h 20m 0s ago. The object store rejects deletes, metadata backups fail, or the release queue is behind."
               runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ObjectDeletionLate.md
       - eval_time: 1h40m
         alertname: ObjectDeletionLate
