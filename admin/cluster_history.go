@@ -36,7 +36,7 @@ func (a *Cluster) describeHistory(ctx context.Context, view *fsm.View) (_ *strea
 	return h, slices.Sorted(maps.Keys(s.SealedShards))
 }
 
-// addScrubProgress adds up the reports of the nodes that lead sealedShards. The sum is unknown if one of them is missing.
+// addScrubProgress adds up the reports of the nodes that lead sealedShards. The sum is unknown if one is missing.
 func addScrubProgress(h *streamhousev1.HistoryStatus, sealedShards []uint32, leaders map[uint32]string, reports nodeReports) {
 	var (
 		scrubbed int64

@@ -67,7 +67,7 @@ func describeStorage(sh *merge.Shard, leader string, progress mergeProgress) *st
 //
 // Below fsm.FeatureLevelHistory, the metadata may keep an object's mark after the deletion, so an object counts as
 // deleted after its grace period, unless the janitor is stuck at an older or equal mark. From that level on, a mark goes
-// with its object, and its age proves nothing: the release queue backdates it to the deletion of the records.
+// with its object, and its age proves nothing: the release queue backdates it to the records' deletion.
 func countReleased(view *fsm.View, graceStart time.Time, oldestOverdueMarkMs int64) (objects, oldestMarkedMs int64) {
 	for range view.UnusedObjects() {
 		objects++

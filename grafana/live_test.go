@@ -181,8 +181,8 @@ func (l *liveTest) queryNow(ctx context.Context, expr string) (model.Vector, err
 }
 
 // quietPanels lists the required panels that only need to have data. The workload has no long replay, no late responses,
-// no lasting fault, no upgrade and no sealed history. Without a fault, a transaction is delayed too briefly for a scrape
-// to see it.
+// no lasting fault, no upgrade and no sealed history. Without a fault, a transaction is delayed too briefly for a
+// scrape to see it.
 var quietPanels = []string{
 	"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics", "Delayed transactions",
 	"Schemas: wait for the backup", "Entries in memory", "Segments in pages", "Size of the pages", "Audit progress", "Scrubber progress",

@@ -46,8 +46,8 @@ type recoverJSON struct {
 	Registry             recoverRegistryJSON `json:"schema_registry"`
 	// PausedMirrors lists the mirrors that copy nothing until an operator resumes them.
 	PausedMirrors []string `json:"paused_mirrors"`
-	// UnauditedSegments is an upper limit for the sealed segments whose objects were not looked for. Records includes their
-	// records, but Objects does not include their objects.
+	// UnauditedSegments is an upper limit for the sealed segments whose objects were not looked for. Records includes
+	// their records, but Objects does not include their objects.
 	UnauditedSegments int64 `json:"unaudited_segments"`
 	// SealedSegments is the number of all retained segments in pages.
 	SealedSegments int64 `json:"sealed_segments"`
@@ -321,7 +321,7 @@ func lossText(j *recoverJSON) string {
 	return text
 }
 
-// contentsText describes what the recovery has found. It calls records readable only if it has looked for all their objects.
+// contentsText describes what the recovery has found. It calls records readable only if no object is unchecked.
 func contentsText(j *recoverJSON) string {
 	objects, records := output.Count(j.Objects, "object"), output.Plural(j.Records, "record")
 	if j.UnauditedSegments > 0 {

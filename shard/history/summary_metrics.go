@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// reusePerItem is how long the metrics reuse a summary, for each partition and entry that it has visited. That is about
-	// a thousand times what the visit takes, so frequent scrapes of a large cluster cost next to nothing.
+	// reusePerItem is how long the metrics reuse a summary, for each partition and entry that it has visited. That is
+	// about a thousand times what the visit takes, so frequent scrapes of a large cluster cost next to nothing.
 	reusePerItem = 100 * time.Microsecond
 	// maxReuse limits that time.
 	maxReuse = time.Minute
@@ -68,7 +68,7 @@ func (*summaryCollector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. It reports nothing until the node has metadata, because zeros would be false.
+// Collect implements prometheus.Collector. It reports nothing without metadata, because zeros would be false.
 func (c *summaryCollector) Collect(ch chan<- prometheus.Metric) {
 	view := c.view()
 	if view.ClusterID() == "" {

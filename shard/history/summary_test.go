@@ -17,7 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/inventory"
 )
 
-// scraper returns a function that gathers the summary's gauges, by their names without the prefix and their label values.
+// scraper returns a function that gathers the summary's gauges, by their short names and label values.
 func scraper(t *testing.T, view func() *fsm.View) func() map[string]float64 {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()

@@ -10,8 +10,8 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// Inspect returns all entries of one copy of a page, and the id of their partition. It verifies the copy's checksum, but
-// cannot tell whether the manifest refers to the page.
+// Inspect returns all entries of one copy of a page, and the id of their partition. It verifies the copy's checksum,
+// but cannot tell whether the manifest refers to the page.
 func Inspect(ctx context.Context, b object.Getter, name string) (partitionID uint64, _ []fsm.PageEntry, _ error) {
 	data, err := object.RangeReader{Getter: b}.ReadRange(ctx, name, 0, maxBytes)
 	if err != nil {
