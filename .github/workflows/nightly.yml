@@ -21,8 +21,9 @@ jobs:
         stage: [
           packages, chart, nightly-stores, nightly-openapi, nightly-unit, nightly-simulation, mutants, nightly-fuzz,
           nightly-combined, nightly-integration, faults, nightly-race, nightly-kafka, nightly-mirror, nightly-queue,
-          applications, bench-smoke, bench, bench-compare, bench-merge, bench-mirror, bench-queue, bench-release,
-          bench-scaling, sick-node, bench-sick-node, browser, nightly-aging-simulated, nightly-aging,
+          nightly-history, applications, bench-smoke, bench, bench-compare, bench-merge, bench-mirror, bench-history,
+          bench-queue, bench-release, bench-scaling, sick-node, bench-sick-node, browser,
+          nightly-aging-simulated, nightly-aging,
         ]
     steps:
       - uses: actions/checkout@v5

@@ -7,6 +7,7 @@
 //	make bench-compare  compares StreamHouse with JetStream and Apache Kafka, and measures it with the delays of a
 //	                    deployment in a cloud, for docs/reference/benchmark-results.md
 //	make bench-scaling  measures partition moves, the balancer and a growing cluster, for the same page
+//	make bench-history  measures a node that has a year of history in a synthetic bucket, for the same page
 //	make bench-mirror   compares a mirror from Apache Kafka with MirrorMaker 2, for the same page
 //	make bench-queue    compares queues with the share groups of Apache Kafka, for the same page
 //

@@ -21,7 +21,7 @@ const (
 	resultsPage     = "docs/reference/benchmark-results.md"
 )
 
-var updateDocs = flag.Bool("update-docs", false, "publish the results of BenchmarkCompare, BenchmarkMirror, BenchmarkQueue and BenchmarkScaling in the manual and the README")
+var updateDocs = flag.Bool("update-docs", false, "publish the results of BenchmarkCompare, BenchmarkHistory, BenchmarkMirror, BenchmarkQueue and BenchmarkScaling in the manual and the README")
 
 // section is a generated part of a Markdown page.
 type section struct{ page, name, command string }
@@ -82,7 +82,9 @@ func newPublisher(b *testing.B) *publisher {
 	}
 	require.False(b, testing.Short(), "the results of -short cannot be published")
 	require.Empty(b, os.Getenv(harness.EnvBinary), "the results of %s cannot be published", harness.EnvBinary)
-	for _, name := range []string{"sustained-gb", "warm-up-limit", "dataset-mib", "round-time", "failover-kills"} {
+	for _, name := range []string{
+		"sustained-gb", "warm-up-limit", "dataset-mib", "round-time", "failover-kills", "history-days", "history-grace",
+	} {
 		f := flag.Lookup(name)
 		require.Equal(b, f.DefValue, f.Value.String(), "the results of -%s cannot be published", name)
 	}

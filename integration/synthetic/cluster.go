@@ -252,6 +252,19 @@ func (c *Cluster) entriesOf(view *fsm.View, p *fsm.Partition) (entries []fsm.Pag
 	return entries, nil
 }
 
+// PreparePages computes the pages for the offsets in [from, to) of a partition, so that the bucket does not take CPU time
+// for that while a read is measured.
+func (c *Cluster) PreparePages(partition int32, from, to int64) {
+	c.tb.Helper()
+	h := c.History
+	for _, id := range h.pages(partition) {
+		if h.Offset(id.From) < to && from < h.Offset(id.To) {
+			_, err := c.Bucket.store.read(h.pageName(id))
+			require.NoError(c.tb, err)
+		}
+	}
+}
+
 // CheckRecords reads the records on both sides of the boundary before a slot through a node, and verifies them and the
 // high watermark.
 func (c *Cluster) CheckRecords(ctx context.Context, n *harness.Node, partition int32, slot int64) error {
@@ -272,9 +285,9 @@ func (c *Cluster) CheckRecords(ctx context.Context, n *harness.Node, partition i
 	})
 }
 
-// Recover runs `streamhouse cluster recover --execute` with further arguments, and returns its output. It then empties the
-// data directories. The nodes must be stopped.
-func (c *Cluster) Recover(args ...string) string {
+// Recover runs `streamhouse cluster recover --execute` with further arguments, and then empties the data directories.
+// The nodes must be stopped.
+func (c *Cluster) Recover(args ...string) {
 	tb := c.tb
 	tb.Helper()
 	p := harness.Start(tb, harness.Command{
@@ -286,5 +299,4 @@ func (c *Cluster) Recover(args ...string) string {
 	for _, n := range c.Nodes {
 		n.Wipe()
 	}
-	return p.Log()
 }
