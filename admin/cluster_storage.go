@@ -66,8 +66,8 @@ func describeStorage(sh *merge.Shard, leader string, progress mergeProgress) *st
 // countReleased counts the objects that await their deletion, with an estimate for the release queue.
 //
 // Below fsm.FeatureLevelHistory, the metadata may keep an object's mark after the deletion, so an object counts as
-// with its object, and its age proves nothing, because the release queue backdates it.
-// with its object, and its age proves nothing: the release queue backdates it to the records' deletion.
+// deleted after its grace period, unless the janitor is stuck at an older or equal mark. From that level on, a mark
+// goes with its object, and its age proves nothing, because the release queue backdates it.
 func countReleased(view *fsm.View, graceStart time.Time, oldestOverdueMarkMs int64) (objects, oldestMarkedMs int64) {
 	for range view.UnusedObjects() {
 		objects++
