@@ -39,6 +39,7 @@ in a cluster of three nodes. To move only the leaders, use "streamhouse cluster 
 		a.holdUpgrade(),
 		a.finishUpgrade(),
 		a.clusterRecover(),
+		a.clusterRebuildPage(),
 		a.clusterSecurity(),
 	)
 }
