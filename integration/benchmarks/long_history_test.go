@@ -162,8 +162,8 @@ func measureManifestSize(b *testing.B, partitions int32) {
 	checkRatio(b, label+"size of a backup vs. 36 days", "MB", atMost(2), long.backupMB, short.backupMB)
 }
 
-// measureMergesBesideHistory compares the rates at which two nodes merge the same uploads of another topic. The jobs have a
-// sixteenth of their usual size, so that a cost of the history for each job weighs 16 times as much.
+// measureMergesBesideHistory compares the rates at which two nodes merge the same uploads of another topic. The jobs
+// have a sixteenth of their usual size, so that a cost of the history for each job weighs 16 times as much.
 func measureMergesBesideHistory(b *testing.B, partitions int32) {
 	b.Helper()
 	side := func(age time.Duration) func() float64 {
@@ -223,7 +223,8 @@ func (a *agedNode) deleteTopic(b *testing.B, topic string) {
 	require.NoError(b, cl.Close())
 }
 
-// measureHistoryRecovery measures the time from the start of `cluster recover` until a new node delivers the first record.
+// measureHistoryRecovery measures the time from the start of `cluster recover` until a new node delivers the first
+// record.
 func measureHistoryRecovery(b *testing.B, partitions int32) {
 	b.Helper()
 	a := newAgedNode(b, partitions, longAge(), nil)
@@ -272,8 +273,8 @@ func slope(x, y []float64) float64 {
 	return (n*sumXY - sumX*sumY) / (n*sumXX - sumX*sumX)
 }
 
-// measureHistoryDeletion deletes the topic, and watches the node until it has deleted objects for 1.5 grace periods. From a
-// grace period of four minutes on, the janitor's rounds have their default interval.
+// measureHistoryDeletion deletes the topic, and watches the node until it has deleted objects for 1.5 grace periods.
+// From a grace period of four minutes on, the janitor's rounds have their default interval.
 func measureHistoryDeletion(b *testing.B, partitions int32) {
 	b.Helper()
 	grace := fullOrShort(*historyGrace, time.Second)

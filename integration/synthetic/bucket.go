@@ -43,8 +43,8 @@ func (r Requests) Since(e Requests) Requests {
 	return Requests{r.Lists - e.Lists, r.Heads - e.Heads, r.Gets - e.Gets, r.Puts - e.Puts, r.Deletes - e.Deletes, r.PageGets - e.PageGets}
 }
 
-// Bucket is an S3 server with the objects of a History, and those that were uploaded to it. It supports only the requests
-// that nodes make, and checks no signatures. It is safe for concurrent use.
+// Bucket is an S3 server with the objects of a History, and those that were uploaded to it. It supports only the
+// requests that nodes make, and checks no signatures. It is safe for concurrent use.
 type Bucket struct {
 	tb    testing.TB
 	addr  string
@@ -68,8 +68,8 @@ func startBucket(tb testing.TB) *Bucket {
 // URL returns the value for --object-store.
 func (b *Bucket) URL() string { return harness.StoreURL(b.addr, harness.Bucket, keyPrefix) }
 
-// SetDelay sets the time from a request to its response. The time that the bucket takes to compute a listing or a page is
-// part of it.
+// SetDelay sets the time from a request to its response. The time that the bucket takes to compute a listing or a page
+// is part of it.
 func (b *Bucket) SetDelay(d time.Duration) { b.delay.Store(int64(d)) }
 
 // Requests returns the number of requests so far.

@@ -67,8 +67,8 @@ func (c *Cluster) SetFlag(name, value string) {
 	}
 }
 
-// AddHistory bootstraps the cluster, creates Topic, stops the nodes, and gives the topic a history. The manifest is as the
-// janitor would have left it just before it sweeps a generation, when it has the most entries in memory.
+// AddHistory bootstraps the cluster, creates Topic, stops the nodes, and gives the topic a history. The manifest is as
+// the janitor would have left it just before it sweeps a generation, when it has the most entries in memory.
 func (c *Cluster) AddHistory(s Shape) {
 	tb := c.tb
 	tb.Helper()
@@ -252,8 +252,8 @@ func (c *Cluster) entriesOf(view *fsm.View, p *fsm.Partition) (entries []fsm.Pag
 	return entries, nil
 }
 
-// PreparePages computes the pages for the offsets in [from, to) of a partition, so that the bucket does not take CPU time
-// for that while a read is measured.
+// PreparePages computes the pages for the offsets in [from, to) of a partition, so that the bucket does not take CPU
+// time for that while a read is measured.
 func (c *Cluster) PreparePages(partition int32, from, to int64) {
 	c.tb.Helper()
 	h := c.History
