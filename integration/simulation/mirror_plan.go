@@ -77,6 +77,7 @@ func NewMirrorPlan(seed uint64) MirrorPlan {
 		})
 	}
 	p.addApplication()
+	p.addSealing(0)
 	return p
 }
 

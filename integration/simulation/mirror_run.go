@@ -249,7 +249,9 @@ func (x *mirrorRun) startClients(ctx context.Context) (await func() error) {
 
 // verify checks what the promotion has kept, and reads all records through every node before and after their upload.
 func (x *mirrorRun) verify(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{x.checkEnds, x.checkPipeline, x.checkApplication, x.writeEverywhere, x.readBack, x.takeInventories, x.readBack} {
+	for _, step := range []func(context.Context) error{
+		x.checkEnds, x.checkPipeline, x.checkApplication, x.writeEverywhere, x.readBack, x.awaitSealing, x.takeInventories, x.readBack,
+	} {
 		if err := step(ctx); err != nil {
 			return err
 		}

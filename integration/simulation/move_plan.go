@@ -81,6 +81,7 @@ func NewMovePlan(seed uint64) MovePlan {
 		at += between(500*time.Millisecond, 3*time.Second)
 	}
 	p.AwaitJanitor, p.OutlastFence = r.IntN(3) == 0, r.IntN(12) == 0
+	p.addSealing(sealingLead)
 	return p
 }
 

@@ -41,7 +41,7 @@ func (n *nemesis) run(ctx context.Context, faults []Fault) error {
 			errs[i] = err
 			break
 		}
-		if n.s.aim != nil {
+		if n.s.aim != nil && faults[i].Kind != CorruptPage {
 			n.s.aim(ctx, &faults[i])
 		}
 		wg.Go(func() { errs[i] = n.inject(ctx, &faults[i]) })
@@ -75,6 +75,8 @@ func (n *nemesis) inject(ctx context.Context, f *Fault) error {
 		return n.moveLeader(ctx, f)
 	case CorruptObject:
 		return n.corruptObject(ctx, f)
+	case CorruptPage:
+		return n.corruptPage(ctx, f)
 	case ChangePolicy:
 		return n.changePolicy(ctx, f)
 	case Flapping:
@@ -414,6 +416,7 @@ func (n *nemesis) isRepairable(ctx context.Context, name string) bool {
 
 // corruptNamedObject removes an object or flips one of its bits.
 func (n *nemesis) corruptNamedObject(ctx context.Context, name string, random uint64) error {
+	n.s.sealing.damaged.Store(name, true)
 	n.s.keepForOperator(name) // the janitor keeps an orphan whose footer is unreadable
 	if random%2 == 0 {
 		n.s.trace.Event("nemesis", "removed object %s", name)

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 const (
@@ -26,6 +28,12 @@ const (
 // mergeFlags returns flags that make the nodes merge, purge or compact about once per second.
 func mergeFlags(plan Plan) map[string]string {
 	flags := map[string]string{"upload-interval": "400ms", "object-grace": objectGrace.String(), "purge-within": plan.PurgeWithin.String()}
+	if plan.Seals() {
+		maps.Copy(flags, sealingFlags(plan.GenerationInterval))
+	}
+	if slices.Contains(plan.Kinds(), CorruptPage) {
+		flags["scrub-interval"], flags["scrub-bytes-per-second"] = "4s", "256MiB"
+	}
 	if plan.SmallUploads {
 		flags["upload-bytes"], flags["upload-memory"] = "1KiB", "6KiB"
 	}
@@ -45,15 +53,10 @@ func (s *sim) takeInventories(ctx context.Context) error {
 	s.c.Bucket.Settle()
 	var awaited []string
 	for round := range int(unlistedLimit/time.Second) + 2 {
-		stored, err := s.c.Bucket.Names(ctx, segmentSuffix)
+		listed, stored, err := s.inventory(ctx)
 		if err != nil {
 			return err
 		}
-		listed := listedObjects(s.c.Metadata())
-		stored = slices.DeleteFunc(stored, func(name string) bool {
-			_, kept := s.keptObjects.Load(name)
-			return kept && !listed[name]
-		})
 		s.h.Inventory(slices.Sorted(maps.Keys(listed)), stored)
 		if round == 0 {
 			awaited = slices.Clone(stored)
@@ -69,6 +72,55 @@ func (s *sim) takeInventories(ctx context.Context) error {
 	return nil
 }
 
+// inventory returns the objects and the copies of pages that hold or locate retained records, and those in the bucket.
+// It omits the unlisted objects that the janitor keeps, and the copies that a fault has removed.
+func (s *sim) inventory(ctx context.Context) (listed map[string]bool, stored []string, _ error) {
+	view := s.c.Metadata()
+	names, err := s.c.Bucket.Names(ctx, "")
+	if err != nil {
+		return nil, nil, err
+	}
+	sealed, err := s.sealedObjects(ctx, view)
+	if err != nil {
+		return nil, nil, err
+	}
+	listed = listedObjects(view)
+	for name, retained := range sealed {
+		if retained {
+			listed[name] = true
+		}
+	}
+	for _, name := range names {
+		_, kept := s.keptObjects.Load(name)
+		if _, isPage := page.Of(name); isPage || strings.HasSuffix(name, segmentSuffix) && (!kept || listed[name]) {
+			stored = append(stored, name)
+		}
+	}
+	maps.DeleteFunc(listed, func(name string, _ bool) bool {
+		_, isPage := page.Of(name)
+		return isPage && s.sealing.isDamaged(name) && !slices.Contains(stored, name)
+	})
+	return listed, stored, nil
+}
+
+// sealedObjects reports for each object with a sealed segment whether any such segment has retained records.
+func (s *sim) sealedObjects(ctx context.Context, view *fsm.View) (map[string]bool, error) {
+	retained := make(map[string]bool)
+	for ref := range view.References() {
+		entries, err := page.Read(ctx, s.c.Bucket.Direct(), &ref)
+		if err != nil {
+			return nil, err
+		}
+		p, _ := view.Partition(ref.PartitionID)
+		for i := range entries {
+			e := &entries[i]
+			retained[e.Object] = retained[e.Object] || ref.DeletedMs == 0 && e.EndOffset > p.LogStart
+		}
+	}
+	return retained, nil
+}
+
+// listedObjects returns the objects of the segments in memory, and both copies of the partitions' pages.
 func listedObjects(view *fsm.View) map[string]bool {
 	listed := make(map[string]bool)
 	for t := range view.Topics() {
@@ -76,6 +128,9 @@ func listedObjects(view *fsm.View) map[string]bool {
 			p, _ := view.Partition(id)
 			for i := range p.Segments {
 				listed[p.Segments[i].Object] = true
+				if p.Segments[i].Sealed() {
+					listed[page.Copies(p.Segments[i].Object)[1]] = true
+				}
 			}
 		}
 	}

@@ -61,8 +61,8 @@ const (
 // gatewayKinds lists the kinds that addGatewayFaults adds.
 var gatewayKinds = []Kind{GatewayPages, GatewayTruncates}
 
-// kinds lists all kinds except IgnoreSyncs, CorruptObject, mergeKinds and gatewayKinds. Seeds select from it by index, so
-// changing the list changes the plans of existing seeds.
+// kinds lists all kinds except IgnoreSyncs, CorruptObject, CorruptPage, mergeKinds and gatewayKinds. Seeds select from
+// it by index, so changing the list changes the plans of existing seeds.
 var kinds = []Kind{
 	Partition, OneWay, BrokenLink, SlowNetwork, KillNode, PowerCut, PowerCutAll, Restart, WipeNode, FlipBit, DiskFails, SlowDisk,
 	StoreFails, StoreFailsLate, StoreHangs, MoveLeader,
@@ -113,6 +113,8 @@ type Plan struct {
 	// RecoverAt is when all nodes lose their disks and the cluster is recovered from the bucket, or 0 if that does not
 	// happen. The faults that are active at that time end, and the later ones affect the recovered cluster.
 	RecoverAt time.Duration
+	// GenerationInterval is set if the cluster seals its history into small pages. Otherwise it has the default settings.
+	GenerationInterval time.Duration
 }
 
 const (
@@ -158,6 +160,7 @@ func NewPlan(seed uint64) Plan {
 	p.addGatewayFaults()
 	p.addRecovery()
 	p.chooseUploadSize()
+	p.addSealing(0)
 	return p
 }
 
@@ -272,6 +275,9 @@ func (p Plan) String() string {
 	}
 	if p.SmallUploads {
 		b.WriteString(", small uploads")
+	}
+	if p.Seals() {
+		fmt.Fprintf(&b, ", small pages and generations of %s", p.GenerationInterval)
 	}
 	if p.RecoverAt > 0 {
 		fmt.Fprintf(&b, ", recovery from the bucket at %.2fs", p.RecoverAt.Seconds())

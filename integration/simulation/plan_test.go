@@ -24,7 +24,7 @@ func TestPlansAreDeterministicAndValid(t *testing.T) {
 		}
 		require.LessOrEqual(t, losses, 1, "%s", p)
 	}
-	require.Len(t, drawn, len(kinds)+len(mergeKinds)+len(gatewayKinds)+1, "every kind must occur, including CorruptObject")
+	require.Len(t, drawn, len(kinds)+len(mergeKinds)+len(gatewayKinds)+2, "every kind must occur, including CorruptObject and CorruptPage")
 	require.True(t, recovers, "some plans must recover from the bucket")
 	for seed := range regressionSeeds {
 		require.False(t, NewPlan(seed).CorruptsObjects(), "seed %d found its bug without corrupt objects", seed)

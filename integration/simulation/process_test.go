@@ -5,6 +5,7 @@ import (
 	cryptorand "crypto/rand"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -95,6 +96,7 @@ func runChild(t *testing.T, f seedFamily, seed uint64) {
 	if f.coverage != nil {
 		report.Coverage = f.coverage(t, seed, result)
 	}
+	maps.Copy(report.Coverage, result.Sealing)
 	for _, h := range result.Histories() {
 		searches, undecided := h.CheckCounts()
 		report.Searches += searches

@@ -81,6 +81,7 @@ func NewQueuePlan(seed uint64) QueuePlan {
 	}
 	p.Steady = !p.Queues[0].Ordered && r.IntN(3) == 0
 	p.addLedger()
+	p.addSealing(sealingLead)
 	return p
 }
 

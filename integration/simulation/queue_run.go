@@ -94,7 +94,7 @@ func (x *queueRun) execute(dir string, script func(context.Context) error) *Resu
 	countAhead := x.trace.CountLog("using the records that were locked ahead")
 	result := x.sim.execute(dir, func(ctx context.Context) error {
 		x.trace.Event("plan", "%s", x.plan)
-		for _, step := range []func(context.Context) error{x.create, x.createLedger, script, x.readBack} {
+		for _, step := range []func(context.Context) error{x.create, x.createLedger, script, x.awaitSealing, x.readBack} {
 			if err := step(ctx); err != nil {
 				return err
 			}

@@ -65,6 +65,9 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	if err != nil {
 		return fmt.Errorf("find the cluster to recover: %w", err)
 	}
+	if s.plan.Seals() && s.plan.Seed%2 == 0 {
+		lost.BatchObjects = 3 // the recovery lists the bucket by generation, as that of a large cluster does
+	}
 	plan, err := recovery.NewPlan(ctx, s.c.Bucket, lost)
 	if err != nil {
 		return fmt.Errorf("plan the recovery: %w", err)
@@ -81,7 +84,20 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	if err != nil {
 		return err
 	}
-	s.keepForOperator(slices.DeleteFunc(names, plan.View.ObjectKnown)...)
+	if err := s.checkSealed(ctx, plan.View); err != nil {
+		return fmt.Errorf("check the recovered metadata: %w", err)
+	}
+	sealed, err := s.sealedObjects(ctx, plan.View)
+	if err != nil {
+		return err
+	}
+	if len(sealed) > 0 {
+		s.sealing.count(sealedRecoveries, 1)
+	}
+	s.keepForOperator(slices.DeleteFunc(names, func(name string) bool {
+		_, isSealed := sealed[name]
+		return isSealed || plan.View.ObjectKnown(name)
+	})...)
 
 	if s.onRecovery != nil {
 		s.onRecovery(s.c.Metadata(), plan.View)

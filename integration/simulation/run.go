@@ -36,6 +36,8 @@ type Result struct {
 	Rewrites Rewrites
 	// Coverage is not set by Run.
 	Coverage Coverage
+	// Sealing counts the events of sealed history, in all families.
+	Sealing Coverage
 	// Virtual is the duration of the run on the virtual clock.
 	Virtual time.Duration
 	// Err is set if the cluster or a client did not recover, or if the run recorded no shard leader.
@@ -70,6 +72,7 @@ type sim struct {
 	withCleanup bool
 	keptObjects sync.Map    // the names from keepForOperator
 	oldDisks    atomic.Bool // set if a script has started the cluster from old disks
+	sealing     sealing
 
 	// withTransactions adds Kafka listeners, and replaces the topics with those of a transaction run.
 	withTransactions bool
@@ -104,6 +107,9 @@ func newLogRun(plan Plan, trace *Trace) *sim {
 	s := newSim(plan, trace)
 	s.withCleanup, s.h.UnlistedLimit = true, unlistedLimit
 	flags := mergeFlags(plan)
+	if plan.Seals() && s.flags == nil { // otherwise the local logs would serve most reads
+		maps.Copy(flags, truncationFlags())
+	}
 	maps.Copy(flags, s.flags)
 	s.flags = flags
 	return s
@@ -126,7 +132,7 @@ func (s *sim) runWorkloadAndVerify(ctx context.Context) error {
 
 func newSim(plan Plan, trace *Trace) *sim {
 	s := &sim{plan: plan, h: history.New(), trace: trace, minAcked: minAcked, durableOneIn: 10, nodes: nodes, crashLock: make(chan struct{}, 1)}
-	s.h.Lease = lease
+	s.h.Lease, s.sealing.coverage = lease, make(Coverage)
 	if plan.CorruptsObjects() {
 		s.flags = scrubFlags()
 	}
@@ -138,6 +144,11 @@ func newSim(plan Plan, trace *Trace) *sim {
 
 // retainFlag is the flag that sets how many bytes a node retains in its local log.
 const retainFlag = "log-retain-bytes"
+
+// truncationFlags returns flags that make nodes drop uploaded records quickly, so that they read from the bucket.
+func truncationFlags() map[string]string {
+	return map[string]string{retainFlag: "0B", "checkpoint-bytes": "4KiB", "tail-bytes": "0B"}
+}
 
 // scrubFlags returns flags that make nodes scrub their objects continuously, and retain enough log to repair them.
 func scrubFlags() map[string]string {
@@ -195,7 +206,7 @@ func (s *sim) execute(dir string, script func(context.Context) error) *Result {
 	// out and exit.
 	_ = pause.For(context.Background(), time.Minute)
 	trace.finish()
-	return &Result{History: s.h, Earlier: s.earlier, Virtual: took, Err: err}
+	return &Result{History: s.h, Earlier: s.earlier, Sealing: s.sealingCoverage(), Virtual: took, Err: err}
 }
 
 // rand returns a random number generator for one client or step of the run. Each stream number gives an independent
@@ -221,6 +232,7 @@ func (s *sim) run(dir string, script func(context.Context) error) (err error) {
 	if s.plan.SmallUploads && s.withTransactions {
 		cfg.UploadJitter = time.Second // these clients write too little to outpace a fast store
 	}
+	cfg.Kafka = cfg.Kafka || s.plan.Seals() // only a Kafka client can delete records
 	var interceptors []grpc.UnaryClientInterceptor
 	if s.mover != nil {
 		cfg.Kafka, cfg.Intercept, interceptors = true, s.mover.intercept, append(interceptors, s.inspectResponse)
@@ -249,9 +261,9 @@ func (s *sim) run(dir string, script func(context.Context) error) (err error) {
 		return err
 	}
 	if s.mover != nil {
-		return s.mover.run(ctx, script)
+		return s.mover.run(ctx, func(ctx context.Context) error { return s.withSealing(ctx, script) })
 	}
-	return script(ctx)
+	return s.withSealing(ctx, script)
 }
 
 // prepare waits until the cluster is healthy, and creates the topic.
@@ -459,7 +471,7 @@ func (s *sim) verify(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.awaitUploads(ctx); err != nil {
+	if err := errors.Join(s.awaitSealing(ctx), s.awaitUploads(ctx)); err != nil {
 		return err
 	}
 	return s.readAllBack(ctx)

@@ -79,6 +79,45 @@ func TestClusterWithOldDisksStops(t *testing.T) {
 	}
 }
 
+// The old disks know neither the newer pages nor the objects in them, and refer to pages that have been replaced since.
+// The nodes must not take any of them for orphans, and a recovery must keep all sealed history.
+func TestOldDisksKeepSealedHistory(t *testing.T) {
+	flags := sealingFlags(time.Second)
+	flags["shards"], flags["object-grace"], flags["merge-bytes-per-second"] = "1", objectGrace.String(), "0"
+	maps.Copy(flags, truncationFlags())
+	runScriptWithFlags(t, flags, func(ctx context.Context, s *scenario) {
+		s.writeUntilSealed(ctx, pageEntries/2)
+		restore := s.copyDisks(ctx, 0, 1, 2)
+		s.writeUntilSealed(ctx, s.c.Metadata().Sealed().Segments+2*pageEntries)
+		s.must(pause.For(ctx, 3*objectGrace)) // the janitor deletes the replaced pages
+		current := s.c.Metadata()
+		s.oldDisks.Store(true)
+		restore()
+		for _, n := range s.c.Nodes {
+			s.must(n.Start(ctx))
+		}
+		s.must(pause.For(ctx, 30*time.Second))
+		for _, n := range s.c.Nodes {
+			if _, err := n.Exited(); !errors.Is(err, recovery.ErrBehindBucket) {
+				s.must(errors.Join(fmt.Errorf("node %s has not stopped", n.ID), err))
+			}
+		}
+		s.must(s.checkSealed(ctx, current))
+		s.must(s.recoverFromBucket(ctx, uploadedEnds(current)))
+		if s.c.Metadata().Sealed().Segments == 0 {
+			s.must(errors.New("the recovered cluster has no sealed entries"))
+		}
+	})
+}
+
+// writeUntilSealed writes until at least the given number of entries are sealed.
+func (s *scenario) writeUntilSealed(ctx context.Context, entries int64) {
+	s.must(awaitCondition(ctx, "sealed entries", func() bool {
+		s.write(ctx, 0, 1, 100)
+		return s.c.Metadata().Sealed().Segments >= entries
+	}))
+}
+
 // advanceMetadata adds at least n entries to the metadata log.
 func (s *scenario) advanceMetadata(ctx context.Context, n uint64) {
 	c, err := s.c.Client(scriptHost, nil)

@@ -86,6 +86,7 @@ func simulate(t *testing.T, f seedFamily, deadline time.Time) {
 	fmt.Printf("%s: %d of %d linearizability checks timed out\n", f.name, total.Undecided, total.Searches)
 	require.LessOrEqual(t, float64(total.Undecided), maxUndecided*float64(total.Searches), "too many linearizability checks timed out")
 	f.checkCoverage(t, total.Coverage, len(reports))
+	checkSealingCoverage(t, f.name, total.Coverage)
 }
 
 // runSeeds runs seeds on all CPUs. It returns the reports of those that passed, and how many of them ran twice.

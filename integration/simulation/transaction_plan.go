@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"time"
 
@@ -61,6 +62,7 @@ func NewTransactionPlan(seed uint64) TransactionPlan {
 		p.Faults = append(p.Faults, f)
 		at += between(300*time.Millisecond, 2*time.Second)
 	}
+	p.addSealing(sealingLead)
 	return p
 }
 
@@ -74,7 +76,7 @@ func (p TransactionPlan) flags() map[string]string {
 	flags := mergeFlags(p.Plan)
 	flags["upload-interval"] = p.UploadInterval.String()
 	if p.TruncateLogs {
-		flags[retainFlag], flags["checkpoint-bytes"], flags["tail-bytes"] = "0B", "4KiB", "0B"
+		maps.Copy(flags, truncationFlags())
 	}
 	return flags
 }

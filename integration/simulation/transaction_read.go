@@ -195,7 +195,7 @@ func (x *transactionRun) verifyTransactions(ctx context.Context) error {
 	if err := x.awaitClosedParts(ctx); err != nil {
 		return err
 	}
-	if err := pause.For(ctx, x.plan.UploadInterval+pollInterval); err != nil {
+	if err := errors.Join(pause.For(ctx, x.plan.UploadInterval+pollInterval), x.awaitSealing(ctx)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)

@@ -121,6 +121,9 @@ func (b *Bucket) Sizes(ctx context.Context) (map[string]int64, error) {
 	})
 }
 
+// Direct returns the store without its latency and its faults.
+func (b *Bucket) Direct() object.Getter { return b.inner }
+
 // Remove deletes an object directly, to simulate its loss. It is not subject to faults.
 func (b *Bucket) Remove(ctx context.Context, name string) error { return b.inner.Delete(ctx, name) }
 
