@@ -31,6 +31,7 @@ const hangTimeout = 5 * time.Minute
 
 // Log files are produced and then read back byte for byte, through every node and through a consumer group. The records
 // must also survive the loss of a leader during a write, and a recovery from the object store after all disks are lost.
+// By then, the oldest records of one topic are in sealed history.
 func TestLogsSurviveFailoverAndRecovery(t *testing.T) {
 	t.Parallel()
 	runMainJob(t, harness.StartS3(t))
@@ -41,7 +42,7 @@ func runMainJob(t *testing.T, store harness.Store) {
 	d := newDevCluster(t, store)
 	d.start()
 
-	logs := make(map[string][]byte)
+	logs := map[string][]byte{"archive": d.produceSegments("archive")}
 	for _, path := range samplelogs.Write(t) {
 		topic := strings.TrimSuffix(filepath.Base(path), ".log")
 		content, err := os.ReadFile(path)
@@ -60,6 +61,7 @@ func runMainJob(t *testing.T, store harness.Store) {
 	for topic := range logs {
 		d.waitUploaded(topic)
 	}
+	d.waitSealed()
 	d.stop()
 	require.NoError(t, os.RemoveAll(d.dir))
 	d.run("cluster", "recover", "--object-store", d.store, "--settle", "1s", "--execute")
@@ -109,7 +111,7 @@ func (d *devCluster) start() {
 	args := append([]string{"dev", "--data-dir", d.dir, "--object-store", d.store}, d.portFlags...)
 	d.process = harness.Start(d.t, harness.Command{
 		Name: "streamhouse dev", Path: harness.Binary(d.t), Env: d.env,
-		Args:    append(args, "--", "--upload-interval", "1s", "--disk-min-free", "0"),
+		Args:    append(args, "--", "--upload-interval", "1s", "--disk-min-free", "0", "--generation-interval", "1s", "--page-entries", "4", "--object-grace", "4s"),
 		LogPath: filepath.Join(d.t.ArtifactDir(), fmt.Sprintf("dev-%d.log", d.starts)),
 	})
 	harness.Eventually(d.t, hangTimeout, "the cluster is ready", func(context.Context) error {
@@ -223,5 +225,33 @@ func (d *devCluster) waitUploaded(topic string) {
 			err = fmt.Errorf("uploaded up to offset %d of %d", p.GetUploadedEndOffset(), end)
 		}
 		return err
+	})
+}
+
+// produceSegments writes enough segments to a new topic for some to be sealed, but too few for a merge.
+func (d *devCluster) produceSegments(topic string) (content []byte) {
+	d.t.Helper()
+	d.run("topic", "create", topic, "--partitions", "1")
+	for i := range 8 {
+		line := fmt.Appendf(nil, "line %d\n", i)
+		cmd := d.command("produce", topic, "--acks", "durable")
+		cmd.Stdin = bytes.NewReader(line)
+		require.NoErrorf(d.t, cmd.Run(), "produce: %s", cmd.Stderr)
+		content = append(content, line...)
+	}
+	return content
+}
+
+// waitSealed waits until the manifest refers to a page.
+func (d *devCluster) waitSealed() {
+	d.t.Helper()
+	harness.Eventually(d.t, hangTimeout, "some segments are sealed", func(ctx context.Context) error {
+		return harness.Retry(ctx, d.clients, func(ctx context.Context, c *harness.Client) error {
+			storage, err := c.GetClusterStorage(ctx, &streamhousev1.GetClusterStorageRequest{})
+			if err == nil && storage.GetHistory().GetSealedSegments() == 0 {
+				err = fmt.Errorf("nothing is sealed: %v", storage.GetHistory())
+			}
+			return err
+		})
 	})
 }

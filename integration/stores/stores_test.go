@@ -70,6 +70,8 @@ func runSuite(t *testing.T, store harness.Store) {
 		return open(t, store.URL(harness.Bucket, fmt.Sprintf("run-%d", n.Add(1))))
 	})
 
+	t.Run("generations", func(t *testing.T) { listGenerations(t, open(t, store.URL(harness.Bucket, "generations"))) })
+
 	// A missing object counts as lost data or as a completed deletion, so a missing bucket must not look like one.
 	t.Run("missing bucket", func(t *testing.T) {
 		b := open(t, store.URL("missing", ""))
