@@ -73,7 +73,7 @@ func segmentObjects(t *testing.T, c *harness.Cluster) []string {
 		}
 	}
 	require.NotEmpty(t, keys)
-	// The last part of a key is its ULID. The prefix contains a hash, so whole keys sort in no useful order.
+	// The last part of a key is its ULID. The shard precedes it, so whole keys sort in no useful order.
 	slices.SortFunc(keys, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
 	return keys
 }
