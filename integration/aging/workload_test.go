@@ -41,6 +41,7 @@ func nodeFlags() map[string]string {
 		"shards": "2", "upload-interval": "1s", "object-grace": "2s", "purge-within": "2s", "log-retain-age": "8s",
 		"group-offsets-retention": "2s", "transactional-id-retention": "5s",
 		"cache-bytes": "1MiB", "tail-bytes": "16KiB", "disk-min-free": "0", "initial-security": "observe",
+		"generation-interval": "1s", "page-entries": "4", // Otherwise a short run would have one generation and no pages.
 	}
 }
 
