@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"google.golang.org/grpc"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -32,6 +33,8 @@ const (
 	timeout = 3 * time.Minute
 
 	initialShards = 3
+
+	archiveTopic, archiveSegments = "archive", 10
 )
 
 var zones = []string{"a", "b", "c"}
@@ -58,6 +61,9 @@ func startCluster(t *testing.T) *cluster {
 	c.Cluster = harness.NewCluster(t, harness.Options{Plaintext: true, Network: true, Flags: map[string]string{
 		"shards": strconv.Itoa(initialShards), "upload-interval": "1s", "object-grace": "30s", "disk-min-free": "0",
 		"checkpoint-bytes": "256KiB", "log-retain-bytes": "64KiB", "tail-bytes": "1MiB", "cache-bytes": "32MiB",
+		// The janitor's rounds are 7.5 s apart, and each opens a generation. An upload thus has at least that long before it
+		// must be repeated, which exceeds a fault of the store.
+		"generation-interval": "5s", "page-entries": "4",
 	}})
 	for i, n := range c.Nodes {
 		c.configure(n, zones[i])
@@ -124,6 +130,42 @@ func (c *cluster) awaitCompaction() {
 		return err
 	}))
 	c.CreateTopic("after-compaction", 1, nil)
+}
+
+// startArchive gives a topic enough segments for a page. The workload's segments are merged and purged so often that a
+// short run may seal none of them.
+func (c *cluster) startArchive() {
+	c.CreateTopic(archiveTopic, 1, nil)
+	producer, err := client.NewProducer(c.Client(client.Config{}), client.ProducerConfig{Acks: client.AcksDurable})
+	require.NoError(c.t, err)
+	defer func() { require.NoError(c.t, producer.Close(c.t.Context())) }()
+	for range archiveSegments {
+		require.NoError(c.t, producer.ProduceSync(c.t.Context(), &client.Record{Topic: archiveTopic, Key: []byte("key")}))
+	}
+}
+
+// awaitSealing waits until the manifest refers to a page.
+func (c *cluster) awaitSealing() {
+	require.NoError(c.t, c.poll(func(ctx context.Context) error {
+		storage, err := c.Nodes[0].GetClusterStorage(ctx, &streamhousev1.GetClusterStorageRequest{})
+		if err == nil && storage.GetHistory().GetSealedSegments() == 0 {
+			err = fmt.Errorf("nothing was sealed: %v", storage.GetHistory())
+		}
+		return err
+	}))
+}
+
+// awaitUnsealing makes the archive a compacted topic, and waits until entries have left their pages.
+func (c *cluster) awaitUnsealing() {
+	require.NoError(c.t, c.poll(func(ctx context.Context) error {
+		req := &streamhousev1.AlterTopicRequest{Name: archiveTopic, SetConfig: map[string]string{"cleanup.policy": "compact"}}
+		_, alterErr := c.Nodes[0].AlterTopic(ctx, req)
+		entries, err := c.Sum(ctx, "streamhouse_history_unsealed_segments_total", nil)
+		if err = errors.Join(alterErr, err); err == nil && entries == 0 {
+			err = errors.New("nothing was unsealed")
+		}
+		return err
+	}))
 }
 
 // recoverFromBucket waits for the uploads, destroys all nodes, and starts three new ones from the bucket.

@@ -27,6 +27,7 @@ func TestCombinedFaults(t *testing.T) {
 	t.Logf("seed %d, faults %v for at least %v", s.seed, s.faults, s.duration)
 	drivers := installDrivers(t)
 	c := startCluster(t)
+	c.startArchive()
 	w, n := startWorkload(t, c, drivers), newNemesis(c, s)
 	defer func() {
 		logTotals(t, w)
@@ -48,6 +49,7 @@ func TestCombinedFaults(t *testing.T) {
 	queue.park()
 	following.purgeAheadOfOutput()
 	w.finish()
+	c.awaitSealing()
 	w.readLogs("test/log")
 	n.logf("fail over to the standby")
 	mirror.failOver()
@@ -62,6 +64,7 @@ func TestCombinedFaults(t *testing.T) {
 	c.recoverFromBucket()
 	w.readLogs("test/recovered")
 	queue.requireAccounted()
+	c.awaitUnsealing()
 	compacted := requireValid(t, w.journal).compacted["test/recovered"]
 	require.Positive(t, compacted, "records that compaction has removed")
 	t.Logf("no violations; compaction has removed %d records", compacted)
