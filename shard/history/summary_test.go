@@ -40,7 +40,9 @@ func scraper(t *testing.T, view func() *fsm.View) func() map[string]float64 {
 }
 
 func TestMetricsDescribeSealedHistory(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		ids := append(c.createTopic("kept", 1, nil), c.createTopic("deleted", 1, nil)...)
 		c.uploadSealed(ids...)
 		c.run(settleTime) // The replaced pages leave the bucket.
@@ -99,7 +101,9 @@ func TestScrapesReuseTheSummary(t *testing.T) {
 }
 
 func TestBlockedCompactionIsReported(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
 		id := c.createTopic("t", 1, nil)[0]
 		c.uploadSealed(id)
 		c.stop()
