@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -44,7 +46,7 @@ func TestSealedHistorySurvivesFaults(t *testing.T) {
 	h.waitGone(page.Copies(pages[0].name)[1])
 	require.NotEqual(t, pages[0].name, h.waitPages(1)[0].name)
 
-	t.Log("a page that has lost both copies affects only its own records, until a copy is restored")
+	t.Log("a page that has lost both copies affects only its own records, until it is rebuilt")
 	lost := pages[2]
 	h.KillAll() // The scrubber must not see that only one copy is missing.
 	for _, name := range page.Copies(lost.name) {
@@ -63,9 +65,9 @@ func TestSealedHistorySurvivesFaults(t *testing.T) {
 	h.put(orphan, lost.content)
 	h.waitGone(orphan) // The janitor would have deleted the page's objects by now.
 	for _, e := range lost.entries {
-		require.Contains(t, h.names(), e.Object, "the objects of a lost page must stay")
+		require.Contains(t, h.names(t.Context()), e.Object, "the objects of a lost page must stay")
 	}
-	h.put(lost.name, lost.content)
+	h.rebuildPage(lost.name)
 	h.requireRecords(0, h.end())
 
 	t.Log("a trim ends inside a page")
@@ -90,8 +92,8 @@ func TestSealedHistorySurvivesFaults(t *testing.T) {
 	t.Log("the topic is deleted")
 	_, err = h.Nodes[0].DeleteTopic(callContext(t), &streamhousev1.DeleteTopicRequest{Name: sealedTopic})
 	require.NoError(t, err)
-	harness.Eventually(t, syncTimeout, "the bucket has no records and no pages", func(context.Context) error {
-		if names := h.names(); len(names) > 0 {
+	harness.Eventually(t, syncTimeout, "the bucket has no records and no pages", func(ctx context.Context) error {
+		if names := h.names(ctx); len(names) > 0 {
 			return fmt.Errorf("it has %v", names)
 		}
 		return nil
@@ -244,8 +246,8 @@ func (h *sealedHistory) requireSearchesByTime(start int64) {
 }
 
 // names returns the names of the objects with records, and of the copies of pages.
-func (h *sealedHistory) names() (names []string) {
-	objects, err := h.Gateway.Objects(h.t.Context(), harness.Bucket, storePrefix)
+func (h *sealedHistory) names(ctx context.Context) (names []string) {
+	objects, err := h.Gateway.Objects(ctx, harness.Bucket, storePrefix)
 	require.NoError(h.t, err)
 	for key := range objects {
 		if _, isPage := page.Of(key); isPage || strings.HasSuffix(key, ".seg") {
@@ -259,14 +261,22 @@ func (h *sealedHistory) put(name string, content []byte) {
 	require.NoError(h.t, h.Gateway.Put(h.t.Context(), harness.Bucket, storePrefix+name, content))
 }
 
+func (h *sealedHistory) rebuildPage(name string) {
+	cmd := exec.CommandContext(h.t.Context(), harness.Binary(h.t), "cluster", "rebuild-page", name, "--object-store", h.ObjectStore())
+	cmd.Env = append(os.Environ(), harness.S3Env()...)
+	out, err := cmd.CombinedOutput()
+	require.NoError(h.t, err, "%s", out)
+	require.Contains(h.t, string(out), "rebuilt page "+name)
+}
+
 func (h *sealedHistory) remove(name string) {
 	require.NoError(h.t, h.Gateway.Delete(h.t.Context(), harness.Bucket, storePrefix+name))
 }
 
 func (h *sealedHistory) waitGone(names ...string) {
 	h.t.Helper()
-	harness.Eventually(h.t, syncTimeout, "the janitor has deleted the objects", func(context.Context) error {
-		for _, name := range h.names() {
+	harness.Eventually(h.t, syncTimeout, "the janitor has deleted the objects", func(ctx context.Context) error {
+		for _, name := range h.names(ctx) {
 			if slices.Contains(names, name) {
 				return fmt.Errorf("%s still exists", name)
 			}
@@ -292,7 +302,7 @@ func (h *sealedHistory) waitPages(n int) (pages []storedPage) {
 	h.t.Helper()
 	harness.Eventually(h.t, syncTimeout, "the history is sealed", func(ctx context.Context) error {
 		pages = nil
-		for _, name := range slices.DeleteFunc(h.names(), func(name string) bool { return !fsm.IsPage(name) }) {
+		for _, name := range slices.DeleteFunc(h.names(ctx), func(name string) bool { return !fsm.IsPage(name) }) {
 			content, err := h.Gateway.Get(ctx, harness.Bucket, storePrefix+name)
 			if err != nil {
 				return err
