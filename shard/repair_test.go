@@ -245,7 +245,7 @@ func TestUploadAndRepairPassTheCommitFloor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2, uploadOnDemand)
-		n.metadata.do(t, fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevelFloors}))
+		n.metadata.do(t, fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevel}))
 		n.metadata.do(t, fsm.NewCommand(&metav1.DropObjects{Objects: []string{"other"}}))
 		n.metadata.do(t, fsm.NewCommand(&metav1.ForgetObjects{Objects: []string{"other"}}))
 		name := n.uploadAndLoseObject()
