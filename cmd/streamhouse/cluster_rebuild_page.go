@@ -40,7 +40,7 @@ an intact copy. It needs the nodes' credentials for the object store, and works 
 not the cluster is running.`,
 		Example: `  streamhouse cluster rebuild-page 01J…/g417/pages/01J….page \
     --object-store 's3://logs/prod?region=eu-central-1'`,
-		Args:    exactArgs("PAGE"),
+		Args: exactArgs("PAGE"),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 			name, ok := page.Of(args[0])
 			switch {
