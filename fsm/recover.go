@@ -100,7 +100,7 @@ func Recover(r *Recovery) (*View, *RecoveryReport, error) {
 // The mode is missing if there was no backup, or if the backup predates FeatureLevelAccess. Without this method, a
 // secured cluster would then restart without authentication.
 func (v *View) WithInitialMode(mode string) (*View, error) {
-	if v.hasSecurityMode() {
+	if v.HasSecurityMode() {
 		return v, nil
 	}
 	out := *v
@@ -116,7 +116,8 @@ func (v *View) WithInitialMode(mode string) (*View, error) {
 	return &out, nil
 }
 
-func (v *View) hasSecurityMode() bool {
+// HasSecurityMode reports whether the metadata determines the security mode; see WithInitialMode.
+func (v *View) HasSecurityMode() bool {
 	return v.featureLevel >= FeatureLevelAccess && !v.securityModeUnknown
 }
 
@@ -366,7 +367,7 @@ func (rb *rebuild) view() (*View, error) {
 	b.v.scaling.ShrinkTo = "" // The node no longer exists.
 	rb.skipMissedMoves(b)
 	b.v.firstProducerID = b.v.nextProducerID
-	b.v.securityModeUnknown = rb.featureLevel >= FeatureLevelAccess && !rb.base.hasSecurityMode()
+	b.v.securityModeUnknown = rb.featureLevel >= FeatureLevelAccess && !rb.base.HasSecurityMode()
 	b.access, b.groupConfigs = rb.base.access, rb.base.groupConfigs
 	if rb.featureLevel >= FeatureLevelSchemas {
 		b.schemas = cmp.Or(rb.in.Schemas, b.schemas).Recovered(rb.in.TimeMs, rb.in.LostSchemaChanges)

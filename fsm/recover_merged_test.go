@@ -190,7 +190,7 @@ func TestRecoverRaisesFeatureLevel(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, FeatureLevelMerges, v.FeatureLevel())
 		require.Equal(t, mode, v.Access().Mode())
-		require.True(t, v.hasSecurityMode())
+		require.True(t, v.HasSecurityMode())
 		if base != nil {
 			topic, _ := v.Topic("compacted")
 			require.True(t, topic.CompactionHeld)

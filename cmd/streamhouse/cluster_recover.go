@@ -196,7 +196,7 @@ func (a *app) recoverCluster(ctx context.Context, opts recoverOptions) error {
 		a.logf("nothing was changed; add --execute to apply this plan")
 		return nil
 	}
-	if plan.View.FeatureLevel() < fsm.FeatureLevelAccess {
+	if !plan.View.HasSecurityMode() {
 		a.logf("no metadata backup contains users and ACLs; like a new cluster, this one will start in the mode set by --initial-security")
 	}
 	a.logf("recovery %s is prepared: start new nodes with empty data directories, --cluster-name %s and --bootstrap-expect", j.Recovery, j.ClusterName)
