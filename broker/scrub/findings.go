@@ -66,12 +66,9 @@ func (b *backoff) try(first time.Duration) bool {
 // repaired immediately. For an object, the next recheck confirms or clears the finding, and a later one repairs the
 // object if it can. ReportCorrupt does not block, and may be called before Run.
 func (s *Scrubber) ReportCorrupt(name string) {
-	if s.cfg.BytesPerSecond == 0 {
-		return
-	}
 	if pageName, ok := page.Of(name); ok {
 		s.addPage(pageName)
-	} else {
+	} else if s.cfg.BytesPerSecond > 0 {
 		s.addObject(name, maxCorruptObjects)
 	}
 }

@@ -202,9 +202,8 @@ func (s *Scrubber) rewritePage(ctx context.Context, view *fsm.View, refs []*fsm.
 	remaining = len(refs)
 	for _, ref := range refs {
 		p, _ := view.Partition(ref.PartitionID)
-		t, _ := view.TopicByUUID(p.TopicUUID)
-		if _, compacts := t.CompactionConfig(); compacts || !view.Sealable(p, p.SegmentIndex(ref.BaseOffset)) {
-			continue // The new page would be rejected. The janitor unseals or splits such a reference.
+		if !view.Sealable(p, p.SegmentIndex(ref.BaseOffset)) {
+			continue // The new page would be rejected. The janitor splits such a reference.
 		}
 		if err := s.cfg.History.Rewrite(ctx, p.ID, &ref.Segment); err != nil {
 			return remaining, err

@@ -81,7 +81,7 @@ type Config struct {
 	// kept only in memory.
 	StatePath string
 	// BytesPerSecond limits the scrubber's own reads and, separately, its reads on behalf of other nodes. Zero disables
-	// the scrubber.
+	// the scrubber, except for the repair of pages that others report.
 	BytesPerSecond int64
 	// MustSlowDown reports whether writes are delayed. It must be safe for concurrent use, and may be nil.
 	MustSlowDown func() bool
@@ -139,15 +139,14 @@ func New(cfg Config) (*Scrubber, error) {
 
 // Run performs scrub rounds and rechecks earlier findings. It returns nil when ctx is done.
 func (s *Scrubber) Run(ctx context.Context) error {
-	if s.cfg.BytesPerSecond == 0 {
-		<-ctx.Done()
-		return nil
-	}
 	defer s.save()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { s.runRounds(ctx) })
 	wg.Go(func() { s.runPageRepairs(ctx) })
+	if s.cfg.BytesPerSecond == 0 {
+		return nil
+	}
+	wg.Go(func() { s.runRounds(ctx) })
 	wg.Go(func() {
 		for pause.For(ctx, s.effectiveRecheckInterval()) == nil {
 			s.recheck(ctx)
@@ -232,6 +231,9 @@ func (s *Scrubber) pace(kind string) func(context.Context, int64) error {
 
 // throttle sleeps for the time that reading the given number of bytes may take.
 func (s *Scrubber) throttle(ctx context.Context, bytes int64) error {
+	if s.cfg.BytesPerSecond == 0 {
+		return nil
+	}
 	if s.cfg.MustSlowDown != nil && s.cfg.MustSlowDown() && !s.isBehind() {
 		bytes *= slowdownFactor
 	}

@@ -24,6 +24,9 @@ const (
 type pass struct {
 	// Next is where the pass resumes.
 	Next location `json:"next"`
+	// EndGeneration is the first generation that was unswept when the pass reached the partition of Next. The pass leaves
+	// later segments to the next one, because it would never get past a partition that grows faster than it is read.
+	EndGeneration uint32 `json:"end_generation"`
 	// Covered is the number of segments that the pass has checked.
 	Covered int64 `json:"covered_segments"`
 	// Skipped is set if the pass has left out segments that it could not read.
@@ -96,7 +99,14 @@ func (s *Scrubber) advancePass(ctx context.Context, shard uint32, deadline time.
 	current := s.passes[shard]
 	s.mu.Unlock()
 	defer func() { s.setPass(shard, current) }()
-	for p, ref := range references(s.cfg.Metadata.View(), func(number uint32) bool { return number == shard }, current.Next) {
+	view := s.cfg.Metadata.View()
+	for p, ref := range references(view, func(number uint32) bool { return number == shard }, current.Next) {
+		if p.ID != current.Next.PartitionID {
+			current.Next, current.EndGeneration = location{PartitionID: p.ID}, view.Generations().FirstUnswept
+		}
+		if ref.Page.FirstGeneration >= current.EndGeneration {
+			continue
+		}
 		entries, err := s.readPage(ctx, p, ref)
 		if page.Damaged(err) {
 			current.Next, current.Skipped, current.failures = location{p.ID, ref.EndOffset}, true, 0

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
 )
@@ -87,6 +88,28 @@ func TestPassYieldsToRoundsAndSurvivesRestarts(t *testing.T) {
 		require.NotZero(t, first)
 		c.run(time.Hour)
 		require.True(t, c.s.Progress().LastPassEnd.After(first), "the next round starts another pass")
+	})
+}
+
+func TestGrowingPartitionDoesNotHoldUpThePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
+		c.sealAll()
+		c.s.startPasses()
+		require.NoError(t, c.s.advancePass(t.Context(), 0, time.Now().Add(time.Hour)))
+		for i := range int64(3) {
+			c.upload(fmt.Sprintf("C/g3/0/%d.seg", i), 50+10*i)
+		}
+		c.do(&metav1.OpenGeneration{Generation: 4})
+		c.do(&metav1.OpenGeneration{Generation: 5})
+		c.do(&metav1.SweepGenerations{End: 4})
+		c.seal(1, 5, 7)
+		c.restart()
+		c.s.checkSealed(t.Context(), time.Now().Add(time.Hour))
+		require.Equal(t, 1, c.requests["HEAD "+c.objects[0]], "the pass must go on to the second partition")
+		require.Zero(t, c.requests["HEAD "+c.objects[5]])
+		c.scrubAll()
+		require.InDelta(t, 1, c.s.Progress().Ratio(), 0, "the next pass must cover the new segments")
 	})
 }
 
@@ -276,6 +299,30 @@ func TestPageWithOneCopyIsReplaced(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestPagesAreRepairedInUnusualSetups(t *testing.T) {
+	for name, change := range map[string]func(c *sealedCluster){
+		"scrubbing is disabled": func(c *sealedCluster) { c.s.cfg.BytesPerSecond = 0 },
+		"the topic is compacted": func(c *sealedCluster) {
+			c.do(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{fsm.ConfigCleanupPolicy: "compact"}})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newSealedCluster(t, 5)
+				pages := c.sealAll()
+				change(c)
+				for _, name := range []string{pages[0], pages[1], page.Copies(pages[1])[1]} {
+					c.remove(name)
+					c.s.ReportCorrupt(name)
+				}
+				c.run(time.Second)
+				require.NotEqual(t, pages[0], c.listedAt(1, 0))
+				require.Equal(t, 1, testutil.CollectAndCount(c.s.metrics.lost))
+			})
+		})
 	}
 }
 
