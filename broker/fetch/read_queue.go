@@ -46,28 +46,16 @@ func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req
 	if req.Committed && hasTransactions(stored) {
 		res.Aborted, err = rd.abortedSet(ctx, &f, stored)
 	}
-	if req.UploadTimes && err == nil {
-		res.Sealed, err = rd.sealedSegments(ctx, f.manifest, f.Offset, stored.End)
+	if p := f.manifest; f.Offset < p.UploadedEnd {
+		res.Resolve = func(ref *fsm.Segment, offset int64) (*fsm.Segment, error) {
+			s, err := rd.resolveSealed(ctx, p, ref, offset)
+			if page.Damaged(err) { // A replica may still have the records of a lost page.
+				return ref, nil
+			}
+			return s, err
+		}
 	}
 	return res, err
-}
-
-// sealedSegments returns the sealed segments that overlap the offsets in [from, to), except those of lost pages.
-func (rd *Reader) sealedSegments(ctx context.Context, p *fsm.Partition, from, to int64) (sealed []fsm.Segment, _ error) {
-	for from < to {
-		element, ok := p.FindSegment(from)
-		if !ok {
-			break
-		}
-		s, err := rd.resolveSealed(ctx, p, element, from)
-		if err != nil && !page.Damaged(err) { // A replica may still have the records of a lost page.
-			return nil, err
-		}
-		if from = s.EndOffset; s != element {
-			sealed = append(sealed, *s)
-		}
-	}
-	return sealed, nil
 }
 
 // RereadAcquired is like Reread, for batches that share.Trim has returned for the given ranges.

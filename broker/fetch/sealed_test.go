@@ -58,6 +58,7 @@ func TestSealingChangesNoRead(t *testing.T) {
 			require.NoError(t, err)
 			queued, err := f.ReadForQueue(t.Context(), ref, share.ReadRequest{Offset: offset, MaxBytes: 1000, Committed: true})
 			require.NoError(t, err)
+			queued.Resolve = nil // Functions are never equal.
 			results = append(results, fetchedOffsets(t, f.fetch(t, offset)), fetchedOffsets(t, committed), committed.Aborted,
 				visible.Batches, queued, f.skipOlder(t.Context(), ref.Partition, offset, 1000+offset))
 			for _, isolation := range []Isolation{ReadCommitted, ReadUncommitted} {
@@ -185,16 +186,19 @@ func TestFetchDownloadsPagesConcurrently(t *testing.T) {
 	})
 }
 
-func TestQueueReadReturnsTheSealedSegments(t *testing.T) {
+func TestQueueReadResolvesItsSealedSegments(t *testing.T) {
 	f, ids := newSegmentsFixture(t, 1)
 	plain := f.manifest(ids[0])
 	f.History.PageStore.Lose(t, f.sealThree(t, ids[0])[1])
 	ref, err := f.locator.Partition(t.Context(), "t", 0)
 	require.NoError(t, err)
-	res, err := f.ReadForQueue(t.Context(), ref, share.ReadRequest{Offset: 2, MaxBytes: 1000, UploadTimes: true})
+	res, err := f.ReadForQueue(t.Context(), ref, share.ReadRequest{Offset: 2, MaxBytes: 1000})
 	require.NoError(t, err)
-	require.Equal(t, plain.Segments[1:2], res.Sealed)
-	sealed, err := f.sealedSegments(t.Context(), ref.Partition, 3, 20)
+	intact, lost := &ref.Partition.Segments[0], &ref.Partition.Segments[1]
+	s, err := res.Resolve(intact, 2)
 	require.NoError(t, err)
-	require.Equal(t, slices.Concat(plain.Segments[1:2], plain.Segments[4:6]), sealed)
+	require.Equal(t, plain.Segments[1], *s)
+	s, err = res.Resolve(lost, lost.BaseOffset)
+	require.NoError(t, err)
+	require.Same(t, lost, s)
 }

@@ -20,8 +20,9 @@ type admission struct {
 	// inherited has the offsets that an earlier generation has settled.
 	inherited offsetset.Set
 	manifest  *fsm.Partition
-	// sealed has the sealed segments of the read that is being scanned.
-	sealed []fsm.Segment
+	// resolve is ReadResult.Resolve of the read that is being scanned, and err is its failure.
+	resolve func(ref *fsm.Segment, offset int64) (*fsm.Segment, error)
+	err     error
 	// compactedFrom is the offset from which a missing record counts as dropped by compaction.
 	compactedFrom int64
 	// capacity is how many more records may be admitted. The admission also ends with the batch in which it has found
@@ -106,12 +107,12 @@ func (a *admission) records() *metav1.ShareRecords {
 	return &metav1.ShareRecords{Spans: a.spans, Keyed: a.keyed.proto(), KeyHashes: a.hashes}
 }
 
-// scan admits records from a read that starts at or before from.
-func (a *admission) scan(r *reading) {
-	a.sealed = r.sealed
+// scan admits records from a read that starts at or before from. After an error, the admission must be discarded.
+func (a *admission) scan(r *reading) error {
+	a.resolve = r.resolve
 	for _, b := range r.batchesFrom(a.from) {
 		if b.visible && a.due >= max(a.wanted, 1) {
-			return
+			return nil
 		}
 		end := min(b.NextOffset(), r.end)
 		switch a.passMissing(b.BaseOffset()); {
@@ -121,11 +122,12 @@ func (a *admission) scan(r *reading) {
 			a.to = end
 		}
 		if a.stopped {
-			return
+			return a.err
 		}
 		a.passMissing(end)
 	}
 	a.passMissing(r.end)
+	return nil
 }
 
 // passMissing advances over offsets that have no record.
@@ -178,7 +180,10 @@ func (a *admission) addRecord(r *record.Record, s status, redriven bool) {
 	}
 	usable := true
 	if a.delays {
-		s, usable = a.schedule(r, s, redriven)
+		if s, usable = a.schedule(r, s, redriven); a.err != nil {
+			a.stopped = true
+			return
+		}
 	}
 	c := chunkOf(r.Offset)
 	if !a.add(c, s) {
@@ -206,7 +211,7 @@ func (a *admission) schedule(r *record.Record, s status, redriven bool) (_ statu
 		return s, true
 	}
 	dueMs, wellFormed := duetime.Parse(value, a.nowMs)
-	inTime := a.retentionMs == fsm.Unlimited || dueMs-a.retainedSinceMs(r.Offset) <= a.retentionMs
+	inTime := a.retentionMs == fsm.Unlimited || a.retainedAt(r.Offset, dueMs)
 	switch {
 	case redriven && !wellFormed:
 		return s, true
@@ -220,22 +225,27 @@ func (a *admission) schedule(r *record.Record, s status, redriven bool) (_ statu
 	return s, wellFormed && inTime
 }
 
-// retainedSinceMs returns the time from which retention counts for a record.
-func (a *admission) retainedSinceMs(offset int64) int64 {
-	s, ok := (&fsm.Partition{Segments: a.sealed}).FindSegment(offset)
-	if !ok && a.manifest != nil {
-		s, ok = a.manifest.FindSegment(offset)
+// retainedAt reports whether retention keeps a record until a time, counting from the upload of its segment.
+//
+// Retention deletes the segments of a page one by one, so a reference alone guarantees only the time of its first
+// upload. That nearly always suffices, and the queue then does not depend on the object store for records in the local
+// log.
+func (a *admission) retainedAt(offset, dueMs int64) bool {
+	suffices := func(sinceMs int64) bool { return dueMs-min(sinceMs, a.nowMs) <= a.retentionMs }
+	if a.manifest == nil {
+		return suffices(a.nowMs)
 	}
+	s, ok := a.manifest.FindSegment(offset)
 	if !ok {
-		return a.nowMs
+		return suffices(a.nowMs)
+	}
+	if s.Sealed() && !suffices(s.FirstUploadMs) && suffices(s.LastUploadMs) && a.resolve != nil {
+		if s, a.err = a.resolve(s, offset); a.err != nil {
+			return false
+		}
 	}
 	firstMs, lastMs := s.UploadTimes()
-	if s.Sealed() {
-		// Retention deletes the segments of a page one by one. With a later time, it could delete an admitted record
-		// before that is due.
-		return min(firstMs, a.nowMs)
-	}
-	return min(lastMs, a.nowMs)
+	return suffices(firstMs) || !s.Sealed() && suffices(lastMs)
 }
 
 // add admits as many of some consecutive records as it may, and reports whether those were all.

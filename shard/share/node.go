@@ -31,8 +31,6 @@ type ReadRequest struct {
 	Committed bool
 	// Sequential is set if the following batches will be read next, so that prefetching them pays off.
 	Sequential bool
-	// UploadTimes asks for ReadResult.Sealed.
-	UploadTimes bool
 	// Buffers may receive the batches, unless it is nil.
 	Buffers *buffers.Lease
 }
@@ -47,9 +45,9 @@ type ReadResult struct {
 	Next int64
 	// Lost is set instead of Batches if a recovery could not restore those offsets.
 	Lost bool
-	// Sealed has the sealed segments that hold the batches, because the manifest lacks their upload times. It omits those
-	// whose page is lost.
-	Sealed []fsm.Segment
+	// Resolve returns the segment that holds an offset of the batches, given the page reference that does. It returns the
+	// reference if the page is lost. It uses the context of the read, and is nil if none of the batches was uploaded.
+	Resolve func(ref *fsm.Segment, offset int64) (*fsm.Segment, error)
 }
 
 // Letter identifies a record that has failed permanently.

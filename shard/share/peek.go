@@ -81,7 +81,9 @@ func (q *queue) peek(ctx context.Context, maxBytes int) (found bool, err error) 
 	if err := r.run(ctx, q.term.cfg.Node); err != nil {
 		return false, err
 	}
-	a.scan(r)
+	if err := a.scan(r); err != nil {
+		return false, err
+	}
 	return a.stopped, q.doWith(d, func() error {
 		if r.Offset < q.logStart { // The offsets that the read lacks must count as lost to retention.
 			return nil

@@ -215,7 +215,12 @@ func (pl *plan) use(r *reading) error {
 		if err != nil || next == nil {
 			return err
 		}
-		next.scan(r)
+		if err := next.scan(r); err != nil && pl.records == 0 {
+			return err
+		} else if err != nil { // The plan has records to deliver, so it leaves the error for the next plan to report.
+			pl.lowerLimit(pl.records)
+			return nil
+		}
 	}
 }
 

@@ -18,7 +18,7 @@ type reading struct {
 	batches        []batch
 	bytes, records int
 	lost           bool
-	sealed         []fsm.Segment
+	resolve        func(ref *fsm.Segment, offset int64) (*fsm.Segment, error)
 }
 
 // batch is a stored batch as a group sees it.
@@ -31,8 +31,7 @@ type batch struct {
 }
 
 func (q *queue) newReadingLocked(offset int64) *reading {
-	req := ReadRequest{PartitionID: q.key.PartitionID, Offset: offset, Committed: q.config.ReadCommitted, UploadTimes: q.config.Delay}
-	return &reading{ReadRequest: req, end: q.end}
+	return &reading{ReadRequest: ReadRequest{PartitionID: q.key.PartitionID, Offset: offset, Committed: q.config.ReadCommitted}, end: q.end}
 }
 
 func (r *reading) run(ctx context.Context, node Node) error {
@@ -43,7 +42,7 @@ func (r *reading) run(ctx context.Context, node Node) error {
 	if err != nil {
 		return err
 	}
-	r.batches, r.lost, r.sealed = make([]batch, 0, len(res.Batches)), res.Lost, res.Sealed
+	r.batches, r.lost, r.resolve = make([]batch, 0, len(res.Batches)), res.Lost, res.Resolve
 	for _, b := range res.Batches {
 		if res.Next = max(res.Next, b.NextOffset()); b.NextOffset() > r.Offset && b.BaseOffset() < r.end {
 			r.batches = append(r.batches, batch{Batch: b, visible: !b.Control() && (!r.Committed || !res.Aborted.Covers(b))})

@@ -86,7 +86,9 @@ func (q *queue) extendSurvey(ctx context.Context) (done bool, err error) {
 	if err := r.run(ctx, q.term.cfg.Node); err != nil {
 		return false, err
 	}
-	a.scan(r)
+	if err := a.scan(r); err != nil {
+		return false, err
+	}
 	return false, q.doWith(d, func() error {
 		if a.from != q.surveyEndLocked() || a.admissionRules != q.rulesLocked() {
 			return nil
