@@ -31,9 +31,8 @@ func (c *compactor) removeAborted(ctx context.Context, indexes aborts.Indexes, r
 		return false, nil
 	}
 	base, end := run.Inputs[0].BaseOffset, run.Inputs[len(run.Inputs)-1].EndOffset
-	later := sort.Search(len(c.Segments), func(i int) bool { return c.Segments[i].EndOffset > c.end })
 	p := *c.Partition
-	p.Segments = slices.Concat(c.segments, c.Segments[later:])
+	p.Segments = slices.Concat(c.segments, c.Segments[c.SegmentIndex(c.end):])
 	ranges, complete, err := aborts.Collect(ctx, indexes, nil, &p, base, end) // A compacted partition has no page references.
 	if unknown, ok := errors.AsType[*aborts.UnknownError](err); ok {
 		c.undecided, err = record.NewAbortedSet(unknown.Parts), nil

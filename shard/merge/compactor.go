@@ -55,7 +55,7 @@ type round struct {
 }
 
 func newCompactor(c compaction) *compactor {
-	n := sort.Search(len(c.Segments), func(i int) bool { return c.Segments[i].EndOffset > c.end })
+	n := c.SegmentIndex(c.end)
 	return &compactor{
 		compaction: c, segments: slices.Clone(c.Segments[:n]), obsolete: make(map[int64]bitset), round: round{end: c.end, ceiling: math.MaxInt64},
 	}
