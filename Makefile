@@ -184,7 +184,7 @@ bench-compare: $(SERVERS) $(COMPARED_SERVERS) ## Compare with JetStream and Kafk
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Everyday Sustained Failover Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-history: $(SERVERS) ## Measure a node with a year of history in a synthetic bucket, and publish the results; PART selects a part
-	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkHistory$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 170m -v ./benchmarks $(if $(value PART)$(STREAMHOUSE_BINARY),,$(PUBLISH))
+	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkHistory$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 170m -v ./benchmarks $(if $(findstring /,$(value PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-merge: $(SERVERS) ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
 	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./shard/merge

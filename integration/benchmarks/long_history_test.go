@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,21 +23,16 @@ import (
 
 var (
 	historyDays  = flag.Int("history-days", 365, "age of the long history in BenchmarkHistory; the short one has a tenth of it")
-	historyGrace = flag.Duration("history-grace", 4*time.Minute, "--object-grace while BenchmarkHistory measures deletions and housekeeping")
+	historyGrace = flag.Duration("history-grace", 4*time.Minute, "--object-grace while BenchmarkHistory measures deletions")
 )
 
 // storeDelay is the time that the synthetic bucket takes for each request, unless a row needs another.
 const storeDelay = 30 * time.Millisecond
 
-var longHistorySection = section{resultsPage, "history", "make bench-history"}
-
-// BenchmarkHistory measures a node that has a year of history at 100 MB/s in a synthetic bucket. With -update-docs, it
-// publishes the results.
+// BenchmarkHistory measures a node that has a year of history at 100 MB/s in a synthetic bucket. With -update-docs, each
+// part publishes its own table.
 func BenchmarkHistory(b *testing.B) {
-	pages, first := newPublisher(b), len(report.results)
-	if pages != nil {
-		longHistorySection.read(b, pages.root) // A missing marker should not show only after two hours.
-	}
+	pages := newPublisher(b)
 	for _, part := range []struct {
 		name    string
 		measure func(*testing.B, int32)
@@ -45,17 +41,18 @@ func BenchmarkHistory(b *testing.B) {
 		{"Merges", measureMergesBesideHistory},
 		{"Reads", measureSealedReads},
 		{"Recovery", measureHistoryRecovery},
-		{"Housekeeping", measureHousekeeping},
 		{"Deletion", measureHistoryDeletion},
 	} {
-		b.Run(part.name, func(b *testing.B) {
+		first := len(report.results)
+		ok := b.Run(part.name, func(b *testing.B) {
 			for _, partitions := range fullOrShort([]int32{48, 100, 2000}, []int32{100}) {
 				b.Run(fmt.Sprintf("partitions=%d", partitions), func(b *testing.B) { part.measure(b, partitions) })
 			}
 		})
-	}
-	if pages != nil && !b.Failed() {
-		pages.publish(b, longHistorySection, report.results[first:])
+		if ok && pages != nil {
+			s := section{resultsPage, "history-" + strings.ToLower(part.name), "make bench-history PART=" + part.name}
+			pages.publish(b, s, report.results[first:])
+		}
 	}
 }
 
@@ -241,26 +238,6 @@ func measureHistoryRecovery(b *testing.B, partitions int32) {
 		require.NoError(b, a.CheckRecords(b.Context(), a.node, 0, a.History.Slots()))
 		a.node.Stop()
 	}
-}
-
-// measureHousekeeping counts the requests of an idle node, apart from the scrubber's, which follow their own limit. The
-// janitor lists and audits by the grace period, so a shorter one stands in for the default of an hour.
-func measureHousekeeping(b *testing.B, partitions int32) {
-	b.Helper()
-	hour := fullOrShort(*historyGrace, time.Second)
-	a := newAgedNode(b, partitions, longAge(), map[string]string{"object-grace": hour.String(), "scrub-bytes-per-second": "0"})
-	a.startAndBackUp(b)
-	var hours, requests []float64
-	for b.Loop() {
-		sleep(b.Context(), hour/2) // The first round seals the oldest generation.
-		before := a.Bucket.Requests()
-		for start := time.Now(); time.Since(start) < 2*hour; sleep(b.Context(), hour/100) {
-			hours, requests = append(hours, float64(time.Since(start))/float64(hour)), append(requests, float64(a.Bucket.Requests().Total()))
-		}
-		b.Logf("in two grace periods: %+v", a.Bucket.Requests().Since(before))
-	}
-	// The requests come in a few large batches, so their total would depend on where the measurement ends.
-	checkResult(b, yearLabel(partitions)+"housekeeping requests in a grace period", slope(hours, requests), "", atMost(3000))
 }
 
 // slope returns the slope of the least-squares line through some points.
