@@ -20,7 +20,7 @@ func (a *Cluster) describeHistory(ctx context.Context, view *fsm.View) (_ *strea
 	h := &streamhousev1.HistoryStatus{
 		EntriesInMemory: s.Entries, SealedSegments: s.SealedSegments, QueuedSegments: s.QueuedSegments,
 		PageReferences: s.References, PageBytes: s.PageBytes, NewestGeneration: s.NewestGeneration, UnsweptGenerations: s.UnsweptGenerations,
-		AuditRatio: s.AuditRatio, AuditedMs: s.AuditedMs, ListedWhole: inventory.FitsOneBatch(view),
+		AuditRatio: s.AuditRatio, AuditedMs: s.AuditedMs, ListedWhole: inventory.Lister{}.FitsOneBatch(view),
 	}
 	if level := view.FeatureLevel(); level < fsm.FeatureLevelHistory {
 		h.Obstacle = fmt.Sprintf("the cluster is at feature level %d, but sealing requires level %d; upgrade all nodes and finish the upgrade",

@@ -80,7 +80,7 @@ func TestReleaseQueueAwaitsDeletion(t *testing.T) {
 	// The marks of these two are older than the grace period before the janitor has had a chance to delete the objects.
 	entries, err := page.Read(t.Context(), f.History.PageStore.Bucket, &ref)
 	require.NoError(t, err)
-	for cmd := range fsm.UnsealCommands(&ref, entries, 0, func(i int) bool { return i < 2 }) {
+	for cmd := range fsm.UnsealCommands(&ref, entries, func(i int) bool { return i < 2 }) {
 		require.Len(t, f.Meta.MustApply(t, cmd).GetDropped(), 2)
 	}
 	requireReleased()

@@ -92,7 +92,7 @@ func TestUnsealRestoresWhatWasSealed(t *testing.T) {
 	require.Equal(t, "50ca7877d20929da", fmt.Sprintf("%x", seal.GetSealSegments().GetHash()))
 
 	ref := m.state.View().ReferencesIn(1, 0, 1)[0]
-	middle := slices.Collect(UnsealCommands(&ref, entries, 0, func(i int) bool { return i == 1 }))[0]
+	middle := slices.Collect(UnsealCommands(&ref, entries, func(i int) bool { return i == 1 }))[0]
 	for name, falsify := range map[string]func(*metav1.UnsealSegments){
 		"another object":      func(c *metav1.UnsealSegments) { c.Entries[0].Segment.Object = sharedObject(2) },
 		"another count":       func(c *metav1.UnsealSegments) { c.Entries[0].ObjectSegments = 1 },
@@ -104,12 +104,12 @@ func TestUnsealRestoresWhatWasSealed(t *testing.T) {
 		falsify(wrong.GetUnsealSegments())
 		require.NotNil(t, m.apply(wrong).GetRejection(), name)
 	}
-	for cmd := range UnsealCommands(&ref, entries, 0, func(i int) bool { return i != 2 }) {
+	for cmd := range UnsealCommands(&ref, entries, func(i int) bool { return i != 2 }) {
 		m.mustApply(cmd)
 	}
 	require.NotNil(t, m.apply(middle).GetRejection(), "a late command")
 	ref = m.state.View().ReferencesIn(1, 0, 50)[0]
-	m.mustApply(slices.Collect(UnsealCommands(&ref, entries[2:3], 0, func(int) bool { return true }))[0])
+	m.mustApply(slices.Collect(UnsealCommands(&ref, entries[2:3], func(int) bool { return true }))[0])
 
 	was, _ := before.Partition(1)
 	p, _ := m.state.View().Partition(1)

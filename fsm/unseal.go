@@ -18,9 +18,8 @@ func init() {
 const maxUnsealEntries = 1024
 
 // UnsealCommands returns the commands that unseal the wanted entries of a reference, in the order in which they must be
-// applied. entries must be all entries of the reference. Unwanted entries are unsealed too if fewer than maxGap of them
-// lie between two wanted ones, so that the reference does not fall into many small ones.
-func UnsealCommands(ref *Reference, entries []PageEntry, maxGap int, wanted func(i int) bool) iter.Seq[*metav1.Command] {
+// applied. entries must be all entries of the reference.
+func UnsealCommands(ref *Reference, entries []PageEntry, wanted func(i int) bool) iter.Seq[*metav1.Command] {
 	part := func(entries []PageEntry) *metav1.SegmentRef {
 		if len(entries) == 0 {
 			return nil
@@ -34,10 +33,8 @@ func UnsealCommands(ref *Reference, entries []PageEntry, maxGap int, wanted func
 				continue
 			}
 			to := from + 1
-			for i := to; i < min(len(entries), from+maxUnsealEntries) && i-to <= maxGap; i++ {
-				if wanted(i) {
-					to = i + 1
-				}
+			for to < min(len(entries), from+maxUnsealEntries) && wanted(to) {
+				to++
 			}
 			c := &metav1.UnsealSegments{PartitionId: ref.PartitionID, Page: ref.Object, Before: part(entries[start:from]), After: part(entries[to:])}
 			for i := from; i < to; i++ {
@@ -232,6 +229,23 @@ func (v *View) ReleasesInFlight() (n int) {
 	for _, d := range v.dropped.All() {
 		if d.index == 0 { // unsealReleased sets no index
 			n++
+		}
+	}
+	return n
+}
+
+// ObjectSegments returns the number of segments that the manifest lists for an object in memory, sealed or not.
+func (v *View) ObjectSegments(name string) int {
+	o, _ := v.objects.Get(name)
+	return int(o.live + o.sealed)
+}
+
+// UnsealedForPurges returns the number of segments in the objects that were split and are now wholly in memory. It
+// takes time in proportion to all objects in memory.
+func (v *View) UnsealedForPurges() (n int) {
+	for _, o := range v.objects.All() {
+		if o.releasedMs != 0 && o.sealed == 0 {
+			n += int(o.live)
 		}
 	}
 	return n

@@ -269,7 +269,8 @@ func (n *Node) startController(ctx context.Context, st *stack) error {
 		UpgradeHeld: func(ctx context.Context) (bool, error) {
 			return recovery.UpgradeHeld(ctx, n.bucket, n.group.View().ClusterID())
 		},
-		BootstrapNodes: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter, ObjectGrace: n.cfg.ObjectGrace, Logger: n.log, Registerer: n.reg,
+		BootstrapNodes: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter, ObjectGrace: n.cfg.ObjectGrace, PurgeWithin: n.cfg.PurgeWithin,
+		Logger: n.log, Registerer: n.reg,
 	})
 	n.controller = c
 	st.push("controller", serve(ctx, "controller", n.fatal, c.Run).stop)

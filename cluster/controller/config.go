@@ -100,6 +100,8 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// ObjectGrace is how long an unreferenced object is kept before it is deleted. Default 1 h.
 	ObjectGrace time.Duration
+	// PurgeWithin is the time in which an object with deleted records should be replaced.
+	PurgeWithin time.Duration
 	// GenerationInterval is how long a generation is the newest one. Default 1 h.
 	GenerationInterval time.Duration
 	// BatchObjects is how many objects the janitor lists at once. The default is inventory.BatchObjects.

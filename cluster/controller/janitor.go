@@ -42,6 +42,7 @@ type janitor struct {
 	// kept holds the orphans that the last scan of their directory has kept.
 	kept                 map[string]bool
 	auditNotBefore       time.Time // see charge
+	wholeNotBefore       time.Time // set if the bucket had too many objects to be listed as a whole
 	lastListedAt         time.Time
 	lastRoundAt          time.Time // when the last round ended
 	footers              footerCache
@@ -196,7 +197,7 @@ func (j *janitor) deleteObject(ctx context.Context, name string) error {
 }
 
 // noteOverdue records the oldest object that was due at the start of a round and is still not deleted. That includes
-// the objects that wait in a release queue.
+// the objects that wait in a release queue, and the split ones, whose purges no shard leader knows to be late.
 func (j *janitor) noteOverdue(roundStart time.Time) {
 	var oldestMs int64
 	note := func(sinceMs int64) {
@@ -212,6 +213,9 @@ func (j *janitor) noteOverdue(roundStart time.Time) {
 	}
 	for queue := range view.ReleaseQueues() {
 		note(queue[0].DeletedMs)
+	}
+	for name := range view.SplitObjects() {
+		note(view.ObjectDeadSinceMs(name) + j.cfg.PurgeWithin.Milliseconds())
 	}
 	j.oldestDueMs.Store(oldestMs)
 }

@@ -34,14 +34,17 @@ type findings struct {
 
 // scan lists a part of the bucket, and notes which marked objects are gone. It marks an object for deletion if it is
 // older than the grace period, unknown to the metadata, and provably unneeded according to its contents. That proof is
-// required because the metadata itself may have lost data. before must be the metadata from before the listing.
-func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inventory.Listing, error)) (*findings, error) {
+// required because the metadata itself may have lost data. before must be the metadata from before the listing, and
+// period is passed to charge.
+func (j *janitor) scan(
+	ctx context.Context, before *fsm.View, period time.Duration, list func() (*inventory.Listing, error),
+) (*findings, error) {
 	start := time.Now()
 	listing, err := list()
 	if err != nil {
 		return nil, err
 	}
-	j.charge(listing.Requests)
+	j.charge(listing.Requests, period)
 	// An earlier leader may have deleted a marked object. A PUT that had timed out can also recreate one after its
 	// deletion, and it must then be deleted again.
 	for d := range before.DroppedObjects() {
@@ -57,7 +60,7 @@ func (j *janitor) scan(ctx context.Context, before *fsm.View, list func() (*inve
 	}
 	view := j.cfg.Metadata.View()
 	sealed := listing.Compare(ctx, j.cfg.Bucket, view)
-	j.charge(sealed.Requests)
+	j.charge(sealed.Requests, period)
 	j.reportMissing(before, view, listing, sealed)
 	found := &findings{listing: listing, audited: !sealed.GaveUp(), firstUnfinished: math.MaxUint32}
 	orphans := make(map[string]object.Attributes)

@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -16,8 +17,7 @@ import (
 // uploads and missing objects. A small cluster is listed as a whole instead, which does both.
 
 const (
-	// scanRequests is the number of requests that listings and the audit may make on average in a generation interval,
-	// or in a grace period if that is shorter.
+	// scanRequests is the number of requests that listings and the audit may make on average in a generation interval.
 	scanRequests = 2500
 	// minAuditPass is the least time between the end of one pass of the audit and the start of the next, in generation
 	// intervals. It keeps a cluster of moderate size from spending all of scanRequests.
@@ -34,10 +34,15 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 		return nil
 	}
 	list := func() (*inventory.Listing, error) { return j.lister(before).Unswept(ctx, before.Generations()) }
-	if j.lister(before).FitsOneBatch(before) && !now.Before(j.auditNotBefore) {
-		list = func() (*inventory.Listing, error) { return j.lister(before).All(ctx, 0) }
+	if j.listsWhole(before) && !now.Before(j.auditNotBefore) {
+		list = func() (*inventory.Listing, error) { return j.lister(before).Whole(ctx) }
 	}
-	found, err := j.scan(ctx, before, list)
+	// A shorter grace period asks for more of these listings. They count for less then, or the audit would never get a
+	// turn.
+	found, err := j.scan(ctx, before, min(j.cfg.GenerationInterval, j.cfg.ObjectGrace), list)
+	if errors.Is(err, inventory.ErrTooMany) {
+		j.wholeNotBefore = now.Add(minAuditPass * j.cfg.GenerationInterval)
+	}
 	if err != nil {
 		return err
 	}
@@ -62,11 +67,11 @@ func (j *janitor) audit(ctx context.Context) error {
 	now, before := time.Now(), j.cfg.Metadata.View()
 	g := before.Generations()
 	resting := g.AuditNext == 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() < minAuditPass*j.cfg.GenerationInterval
-	if g.FirstUnswept == 0 || resting || j.lister(before).FitsOneBatch(before) || now.Before(j.auditNotBefore) {
+	if g.FirstUnswept == 0 || resting || j.listsWhole(before) || now.Before(j.auditNotBefore) {
 		return nil
 	}
 	last := inventory.FirstOf(g.FirstUnswept) - 1
-	found, err := j.scan(ctx, before, func() (*inventory.Listing, error) {
+	found, err := j.scan(ctx, before, j.cfg.GenerationInterval, func() (*inventory.Listing, error) {
 		return j.lister(before).Batch(ctx, min(inventory.Directory(g.AuditNext), last), last)
 	})
 	if err != nil {
@@ -90,17 +95,21 @@ func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory) error
 	return err
 }
 
+func (j *janitor) listsWhole(view *fsm.View) bool {
+	return j.lister(view).FitsOneBatch(view) && !time.Now().Before(j.wholeNotBefore)
+}
+
 func (j *janitor) lister(view *fsm.View) inventory.Lister {
 	return inventory.Lister{Bucket: j.cfg.Bucket, ClusterID: view.ClusterID(), BatchObjects: j.cfg.BatchObjects}
 }
 
-// charge postpones the audit by the time in which the limit allows the given number of requests.
-func (j *janitor) charge(requests int) {
+// charge postpones the audit by the time that some requests take at a rate of scanRequests per period.
+func (j *janitor) charge(requests int, period time.Duration) {
 	j.metrics.scanRequests.Add(float64(requests))
 	if now := time.Now(); j.auditNotBefore.Before(now) {
 		j.auditNotBefore = now
 	}
-	j.auditNotBefore = j.auditNotBefore.Add(min(j.cfg.GenerationInterval, j.cfg.ObjectGrace) / scanRequests * time.Duration(requests))
+	j.auditNotBefore = j.auditNotBefore.Add(period / scanRequests * time.Duration(requests))
 }
 
 // reportMissing reports the objects and pages of swept generations that a listing should have found. The scrubber would

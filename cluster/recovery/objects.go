@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +19,10 @@ import (
 )
 
 const (
-	// DefaultAuditObjects is the number of objects in swept generations after which a recovery stops auditing them.
-	DefaultAuditObjects = 10_000_000
+	// DefaultAuditRequests is the number of requests after which a recovery stops auditing swept generations. A request
+	// lists 1,000 objects or reads a page, and either takes about 20 ms of CPU time. A limit on objects would not limit
+	// the time, because every batch reads a page of each partition.
+	DefaultAuditRequests = 15_000
 	// maxMissing limits the sealed segments that a recovery unseals because their objects are missing.
 	maxMissing = 100_000
 	// lookahead is a week of generations. The bucket may have lost the newest backups, and an idle cluster leaves
@@ -46,22 +49,31 @@ type search struct {
 	// missing holds the sealed segments whose objects are missing, and lostPages the pages that cannot be read.
 	missing   []inventory.MissingSegment
 	lostPages map[string]bool
+	// furtherMissing counts the missing segments beyond maxMissing.
+	maxMissing, furtherMissing int
 	// objects counts the objects with records that were seen.
 	objects int
+	// requests counts the requests for listings and pages.
+	requests int
 }
 
 func newSearch(b object.Bucket, c Cluster, base *fsm.View, baseOutdated bool) *search {
 	return &search{
 		lister: inventory.Lister{Bucket: b, ClusterID: c.ID, Parallel: listConcurrency, Lookahead: lookahead, BatchObjects: c.BatchObjects},
-		bucket: b, base: base,
+		bucket: b, base: base, maxMissing: cmp.Or(c.MaxMissing, maxMissing),
 		baseOutdated: baseOutdated, found: make(map[string]object.Attributes), lostPages: make(map[string]bool),
 	}
 }
 
 // listRecent lists at least all objects that are newer than the backup.
 func (s *search) listRecent(ctx context.Context) (*inventory.Listing, error) {
+	if s.base != nil && s.lister.FitsOneBatch(s.base) {
+		if l, err := s.lister.Whole(ctx); !errors.Is(err, inventory.ErrTooMany) {
+			return l, err
+		}
+	}
 	switch {
-	case s.base == nil || s.lister.FitsOneBatch(s.base):
+	case s.base == nil:
 		return s.lister.All(ctx, 0)
 	case s.baseOutdated:
 		return s.lister.All(ctx, inventory.FirstOf(s.base.Generations().FirstUnswept))
@@ -70,14 +82,14 @@ func (s *search) listRecent(ctx context.Context) (*inventory.Listing, error) {
 	}
 }
 
-// audit adds the recent objects, and then the swept generations from the newest to the oldest, until it has seen limit
-// objects in them.
+// audit adds the recent objects, and then the swept generations from the newest to the oldest, until it has made limit
+// requests for them.
 func (s *search) audit(ctx context.Context, recent *inventory.Listing, limit int) error {
 	s.covered.Last = recent.Last
 	if err := s.add(ctx, recent); err != nil {
 		return err
 	}
-	for before := s.objects; s.covered.First > 0 && s.objects-before < limit; {
+	for before := s.requests; s.covered.First > 0 && s.requests-before < limit; {
 		batch, err := s.lister.Batch(ctx, s.covered.First-1, 0)
 		if err != nil {
 			return err
@@ -101,6 +113,7 @@ func (s *search) add(ctx context.Context, l *inventory.Listing) error {
 	if sealed.Err != nil {
 		return sealed.Err
 	}
+	s.requests += l.Requests + sealed.Requests
 	for name, a := range l.All() {
 		if s.base.ObjectKnown(name) || !sealed.MayHave(name) {
 			s.found[name] = a
@@ -109,9 +122,8 @@ func (s *search) add(ctx context.Context, l *inventory.Listing) error {
 	for i := range sealed.Lost {
 		s.lostPages[sealed.Lost[i].Object] = true
 	}
-	if s.missing = append(s.missing, sealed.Missing...); len(s.missing) > maxMissing || sealed.NumMissing > len(sealed.Missing) {
-		return fmt.Errorf("%w: the objects of more than %d sealed segments are missing (first: %s)", ErrIncomplete, maxMissing, s.missing[0].Object)
-	}
+	n := min(len(sealed.Missing), s.maxMissing-len(s.missing))
+	s.missing, s.furtherMissing = append(s.missing, sealed.Missing[:n]...), s.furtherMissing+sealed.NumMissing-n
 	return nil
 }
 

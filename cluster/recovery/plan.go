@@ -27,10 +27,12 @@ type Cluster struct {
 	CreatedMs int64
 	// ObjectStore is the object store URL that the new nodes will use.
 	ObjectStore string
-	// AuditObjects limits how many objects of swept generations are audited. The default is DefaultAuditObjects.
-	AuditObjects int
+	// AuditRequests limits the audit of swept generations. The default is DefaultAuditRequests.
+	AuditRequests int
 	// BatchObjects is how many objects are listed at once. The default is inventory.BatchObjects.
 	BatchObjects int
+	// MaxMissing limits the missing sealed segments that become gaps. The default is 100,000.
+	MaxMissing int
 }
 
 // Plan is a recovery that has been computed but not executed.
@@ -49,6 +51,9 @@ type Plan struct {
 	// Unaudited is an upper limit for the number of sealed segments whose objects were not looked for, because they are in
 	// generations that the audit has not reached.
 	Unaudited int64
+	// FurtherMissing counts the sealed segments whose objects are missing, beyond those in Report. They stay in their
+	// pages, because their gaps would take too much memory.
+	FurtherMissing int
 	// LastUpload is when the newest segment object was written, according to its writer's clock. It is zero if there
 	// are no segment objects.
 	LastUpload time.Time
@@ -136,7 +141,7 @@ func (p *Plan) findObjects(ctx context.Context, bases []backup) error {
 		return err
 	}
 	p.plannedListing = listingOf(recent, bases)
-	return p.search.audit(ctx, recent, cmp.Or(p.cluster.AuditObjects, DefaultAuditObjects))
+	return p.search.audit(ctx, recent, cmp.Or(p.cluster.AuditRequests, DefaultAuditRequests))
 }
 
 // examineObjects gives a recovery the objects that were found with the footers that it needs, and looks up the others
@@ -155,7 +160,7 @@ func (p *Plan) examineObjects(ctx context.Context, b object.Bucket, r *fsm.Recov
 			return err
 		}
 		s.complete(r)
-		p.Unaudited = s.unaudited(r.Base)
+		p.Unaudited, p.FurtherMissing = s.unaudited(r.Base), s.furtherMissing
 	}
 	p.Objects = s.objects
 	listed := r.ListedFootersNeeded()

@@ -58,7 +58,7 @@ func (s *search) unsealRanges(ctx context.Context, r *fsm.Recovery, ref *fsm.Ref
 	if err != nil {
 		return err
 	}
-	for cmd := range fsm.UnsealCommands(ref, entries, 0, func(i int) bool {
+	for cmd := range fsm.UnsealCommands(ref, entries, func(i int) bool {
 		return slices.ContainsFunc(ranges, func(o offsetRange) bool { return entries[i].EndOffset > o.from && entries[i].BaseOffset < o.to })
 	}) {
 		if r.Base, err = r.Base.Unsealed(cmd); err != nil {

@@ -49,6 +49,9 @@ type recoverJSON struct {
 	// UnauditedSegments is an upper limit for the sealed segments whose objects were not looked for. Records includes
 	// their records, but Objects does not include their objects.
 	UnauditedSegments int64 `json:"unaudited_segments"`
+	// FurtherMissingSegments counts the sealed segments whose objects are missing, but that were too many to become gaps.
+	// Records includes their records.
+	FurtherMissingSegments int `json:"further_missing_segments"`
 	// SealedSegments is the number of all retained segments in pages.
 	SealedSegments int64 `json:"sealed_segments"`
 }
@@ -132,7 +135,7 @@ backup are missing, or if saved changes to the schema registry are lost. In the 
 cases, first check that the object store lists all of its objects, and add --accept-loss
 only if they are permanently lost.
 
-In a long history, the command looks only for the newest ten million objects, and assumes
+In a long history, the command looks only for the newest millions of objects, and assumes
 that the older ones exist. The plan says how many segments that leaves unchecked. Add
 --verify-all to look for all of them, which can take hours and may need a higher --timeout.
 
@@ -154,7 +157,7 @@ metadata.`,
 	cmd.Flags().StringVar(&opts.store, "object-store", "", "`URL` of the object store that the cluster used and that the new nodes will use")
 	cmd.Flags().BoolVar(&opts.execute, "execute", false, "prepare the recovery instead of only showing the plan")
 	cmd.Flags().BoolVar(&opts.acceptLoss, "accept-loss", false, "with --execute, continue even if objects or changes to the schema registry are missing")
-	cmd.Flags().BoolVar(&opts.verifyAll, "verify-all", false, "look for the objects of all sealed segments, not only for the newest ten million objects")
+	cmd.Flags().BoolVar(&opts.verifyAll, "verify-all", false, "look for the objects of all sealed segments, not only for the newest millions of objects")
 	durationFlag(cmd.Flags(), &opts.quietPeriod, "settle", 10*time.Second, "with --execute, wait this long and fail if the cluster writes to the object store in that time")
 	durationFlag(cmd.Flags(), &timeout, "timeout", 4*time.Hour, "maximum time to wait for the command to complete")
 	cmd.Flags().VarP(&opts.format, "output", "o", "output format: table, json or value")
@@ -171,7 +174,7 @@ func (a *app) recoverCluster(ctx context.Context, opts recoverOptions) error {
 		return err
 	}
 	if opts.verifyAll {
-		cluster.AuditObjects = math.MaxInt
+		cluster.AuditRequests = math.MaxInt
 	}
 	plan, err := recovery.NewPlan(ctx, bucket, cluster)
 	if err != nil {
@@ -242,7 +245,7 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 			LostChanges: p.LostSchemaChanges, Problems: append([]string{}, p.SchemaProblems...),
 		},
 	}
-	j.UnauditedSegments = p.Unaudited
+	j.UnauditedSegments, j.FurtherMissingSegments = p.Unaudited, p.FurtherMissing
 	for ref := range p.View.References() {
 		if ref.DeletedMs == 0 {
 			j.SealedSegments += ref.Page.Segments
@@ -321,12 +324,20 @@ func lossText(j *recoverJSON) string {
 	return text
 }
 
-// contentsText describes what the recovery has found. It calls records readable only if no object is unchecked.
+// contentsText describes what the recovery has found. It calls records readable only if all of them are known to be.
 func contentsText(j *recoverJSON) string {
 	objects, records := output.Count(j.Objects, "object"), output.Plural(j.Records, "record")
+	var doubts string
+	if j.FurtherMissingSegments > 0 {
+		doubts = fmt.Sprintf("Also missing: the objects of %s, which are too many to list as gaps. Reads of their records will fail.\n",
+			output.Count(j.FurtherMissingSegments, "sealed segment"))
+	}
 	if j.UnauditedSegments > 0 {
-		return fmt.Sprintf("%s found, %d %s in the manifest\nNot checked: the objects of up to %s, which are assumed to exist. "+
-			"Add --verify-all to look for them.\n", objects, j.Records, records, output.Count(j.UnauditedSegments, "sealed segment"))
+		doubts += fmt.Sprintf("Not checked: the objects of up to %s, which are assumed to exist. Add --verify-all to look for them.\n",
+			output.Count(j.UnauditedSegments, "sealed segment"))
+	}
+	if doubts != "" {
+		return fmt.Sprintf("%s found, %d %s in the manifest\n%s", objects, j.Records, records, doubts)
 	}
 	text := fmt.Sprintf("%s, %d readable %s\n", objects, j.Records, records)
 	if j.SealedSegments > 0 {

@@ -67,10 +67,10 @@ func TestRecoverReportsPausedMirrors(t *testing.T) {
 }
 
 func TestRecoverReportsUnauditedSegments(t *testing.T) {
-	plan := &recovery.Plan{View: fsm.New().View(), Report: &fsm.RecoveryReport{}, Unaudited: 4096}
+	plan := &recovery.Plan{View: fsm.New().View(), Report: &fsm.RecoveryReport{}, Unaudited: 4096, FurtherMissing: 7}
 	for format, want := range map[output.Format]string{
-		output.Table: `Not checked: the objects of up to 4096 sealed segments.*--verify-all`,
-		output.JSON:  `"unaudited_segments": ?4096`,
+		output.Table: `Also missing: the objects of 7 sealed segments.*\nNot checked: the objects of up to 4096 sealed segments.*--verify-all`,
+		output.JSON:  `"unaudited_segments": ?4096,\s*"further_missing_segments": ?7`,
 	} {
 		var out bytes.Buffer
 		a := &app{stdout: output.Pipe{W: &out}, stderr: &out}

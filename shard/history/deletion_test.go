@@ -3,6 +3,7 @@ package history_test
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -170,5 +171,60 @@ func TestSmallDeletionDoesNotWaitForThePurgesOfALargeOne(t *testing.T) {
 		rounds()
 		require.True(t, c.meta.View().ObjectDropped(objects[0]))
 		require.Equal(t, 11, c.meta.View().ReleasesInFlight())
+	})
+}
+
+func TestPurgesUnsealOnlyALimitedNumberOfSegments(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		kept, deleted := c.createTopic("kept", 3, nil), c.createTopic("deleted", 1, nil)
+		var shared []string
+		for range 5 { // Only every third object has a segment of the topic that is deleted.
+			shared = append(shared, c.upload(slices.Concat(kept, deleted)...))
+			c.upload(kept...)
+			c.upload(kept...)
+		}
+		c.stop()
+		c.pageEntries = 8
+		c.start()
+		c.run(6 * generationInterval)
+		require.Equal(t, "8 3 . . . .", layout(c.partition(kept[0])))
+		c.stop()
+
+		c.maxInFlight = 6
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Hour})
+		c.deleteTopic("deleted")
+		for range 4 {
+			_, err := keeper.Round(c.ctx())
+			require.NoError(t, err)
+			c.run(time.Hour)
+		}
+		require.Equal(t, 6, c.meta.View().UnsealedForPurges())
+		require.Equal(t, 4+2, strings.Count(layout(c.partition(kept[0])), "."), "the entries between the two objects must stay sealed")
+
+		c.start()
+		c.run(settleTime)
+		for _, name := range shared {
+			require.False(t, c.stored()[name])
+		}
+	})
+}
+
+func TestSplitObjectThatCannotBeUnsealedIsOverdue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		objects := c.uploadSealed(c.createTopic("kept", 1, nil)[0], c.createTopic("deleted", 1, nil)[0])
+		c.hook.Store(new(func(op, name string) error {
+			if op == "GET" && name == objects[5] {
+				return object.ErrDenied
+			}
+			return nil
+		}))
+		c.deleteTopic("deleted")
+		c.run(settleTime)
+		require.Equal(t, []string{objects[5]}, slices.Collect(c.meta.View().SplitObjects()))
+		require.InDelta(t, (settleTime - 3*grace).Seconds(), c.counter("streamhouse_janitor_deletion_overdue_seconds"), 1)
 	})
 }

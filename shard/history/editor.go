@@ -25,7 +25,7 @@ type Editor struct {
 // again in its next round, unless they have changed by then.
 func (e Editor) Unseal(ctx context.Context, partitionID uint64, from, to int64) error {
 	for _, ref := range e.Metadata.View().ReferencesIn(partitionID, from, to) {
-		_, err := e.unseal(ctx, &ref, 0, func(entries []fsm.PageEntry, i int) bool {
+		_, err := e.unseal(ctx, &ref, func(entries []fsm.PageEntry, i int) bool {
 			return entries[i].EndOffset > from && entries[i].BaseOffset < to
 		})
 		if err != nil {
@@ -44,14 +44,12 @@ func (e Editor) Rewrite(ctx context.Context, partitionID uint64, ref *fsm.Segmen
 type unsealed struct{ entries, markedObjects int }
 
 // unseal unseals the wanted entries of a reference; see fsm.UnsealCommands. The result is valid even after an error.
-func (e Editor) unseal(
-	ctx context.Context, ref *fsm.Reference, maxGap int, wanted func(entries []fsm.PageEntry, i int) bool,
-) (done unsealed, _ error) {
+func (e Editor) unseal(ctx context.Context, ref *fsm.Reference, wanted func(entries []fsm.PageEntry, i int) bool) (done unsealed, _ error) {
 	entries, err := page.Read(ctx, e.Bucket, ref)
 	if err != nil {
 		return done, err
 	}
-	for cmd := range fsm.UnsealCommands(ref, entries, maxGap, func(i int) bool { return wanted(entries, i) }) {
+	for cmd := range fsm.UnsealCommands(ref, entries, func(i int) bool { return wanted(entries, i) }) {
 		res, err := e.propose(ctx, cmd)
 		if err != nil {
 			return done, fmt.Errorf("unseal entries of page %s: %w", ref.Object, err)

@@ -93,7 +93,8 @@ type cluster struct {
 	meta   *metadata
 	bucket *object.Memory
 	// These take effect at the next start.
-	pageEntries, batchObjects, maxInFlight int
+	pageEntries, batchObjects, maxInFlight, maxMissing int
+	generationInterval                                 time.Duration
 	// hook sees the requests of the background tasks, and can fail them.
 	hook atomic.Pointer[func(op, name string) error]
 
@@ -106,6 +107,7 @@ type cluster struct {
 func newCluster(t *testing.T, level uint32) *cluster {
 	t.Helper()
 	c := &cluster{t: t, meta: &metadata{t: t, state: fsm.New()}, bucket: object.NewMemory(), pageEntries: 4, stop: func() {}}
+	c.generationInterval = generationInterval
 	c.bucket.Before = func(ctx context.Context, op, name string) error {
 		if hook := c.hook.Load(); hook != nil && ctx.Value(testKey{}) == nil {
 			return (*hook)(op, name)
@@ -148,8 +150,8 @@ func (c *cluster) start() {
 	pages := page.NewCache(c.bucket, nil)
 	ctl := controller.New(controller.Config{
 		NodeID: "n1", Metadata: c.meta, Gossip: c.meta, Peers: c.meta, Bucket: c.bucket, LastBackup: backups.LastBackup,
-		ObjectGrace: grace, GenerationInterval: generationInterval, BatchObjects: c.batchObjects, Pages: pages, Registerer: c.registry,
-		History:     c.newKeeper(policy),
+		ObjectGrace: grace, GenerationInterval: c.generationInterval, BatchObjects: c.batchObjects, Pages: pages, Registerer: c.registry,
+		History: c.newKeeper(policy), PurgeWithin: policy.PurgeWithin,
 		OnMissing:   func(name string, _ uint64, _ int64) { c.missing.Store(name, true) },
 		UpgradeHeld: func(context.Context) (bool, error) { return true, nil },
 	})
@@ -305,20 +307,20 @@ func (c *cluster) remove(names ...string) (restore func()) {
 	}
 }
 
-func (c *cluster) plan(auditObjects int) *recovery.Plan {
+func (c *cluster) plan(auditRequests int) *recovery.Plan {
 	c.t.Helper()
 	plan, err := recovery.NewPlan(c.ctx(), c.bucket, recovery.Cluster{
-		ID: "C", Name: "c", Shards: 1, AuditObjects: auditObjects, BatchObjects: c.batchObjects,
+		ID: "C", Name: "c", Shards: 1, AuditRequests: auditRequests, BatchObjects: c.batchObjects, MaxMissing: c.maxMissing,
 	})
 	require.NoError(c.t, err)
 	return plan
 }
 
 // recoverCluster loses the metadata, and continues with what a recovery makes of the bucket.
-func (c *cluster) recoverCluster(auditObjects int) *recovery.Plan {
+func (c *cluster) recoverCluster(auditRequests int) *recovery.Plan {
 	c.t.Helper()
 	c.stop()
-	plan := c.plan(auditObjects)
+	plan := c.plan(auditRequests)
 	require.NoError(c.t, plan.Execute(c.ctx(), c.bucket))
 	view, _, err := recovery.ClaimNewest(c.ctx(), c.bucket, "C", recovery.Claim{NodeID: "n1", Incarnation: plan.View.RecoveryID()})
 	require.NoError(c.t, err)

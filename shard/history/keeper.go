@@ -170,7 +170,7 @@ func (k *Keeper) waits(name string) bool {
 // unsealTask returns the task that unseals the wanted entries of a reference. why is a label of the metrics.
 func (k *Keeper) unsealTask(ref fsm.Reference, why string, wanted func(entries []fsm.PageEntry, i int) bool) task {
 	return task{ref.Object, func(ctx context.Context) error {
-		done, err := k.unseal(ctx, &ref, k.batchEntries(), wanted)
+		done, err := k.unseal(ctx, &ref, wanted)
 		k.metrics.unsealed.WithLabelValues(why).Add(float64(done.entries))
 		k.countMarked(done.markedObjects)
 		if err != nil {

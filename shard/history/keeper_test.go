@@ -16,6 +16,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
 )
@@ -206,6 +207,52 @@ func TestLargeClusterListsOnlyRecentGenerations(t *testing.T) {
 		_, reported := c.missing.Load(objects[5])
 		require.True(t, reported, "the audit must find a missing object")
 		require.Equal(t, "4 4 2 . . . .", layout(c.partition(id)), "the split reference must be joined again")
+	})
+}
+
+func TestBucketWithManyKeptOrphansIsListedInBatches(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		id := c.createTopic("t", 1, nil)[0]
+		early := c.meta.View()
+		c.uploadSealed(id)
+		c.stop()
+		c.batchObjects = int(c.meta.View().NumObjects()) + 5
+		for range 2 * c.batchObjects {
+			c.put(early, map[uint64]int64{id: 1000}) // The metadata does not know this offset, so the janitor keeps the object.
+		}
+		lister := inventory.Lister{Bucket: c.bucket, ClusterID: "C", BatchObjects: c.batchObjects}
+		_, err := lister.Whole(c.ctx())
+		require.ErrorIs(t, err, inventory.ErrTooMany)
+		require.Equal(t, 14+2*c.batchObjects, c.plan(0).Objects)
+
+		c.do(&metav1.NoteAudit{NextDirectory: 1})
+		c.run(2 * grace)
+		c.start()
+		c.run(3 * grace)
+		require.Equal(t, 2*c.batchObjects, c.counter("streamhouse_janitor_objects_kept"))
+	})
+}
+
+func TestShortGracePeriodNeitherHastensNorStarvesTheAudit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		c.uploadSealed(c.createTopic("t", 1, nil)[0])
+		c.stop()
+		c.do(&metav1.NoteAudit{NextDirectory: 1})
+		c.batchObjects, c.generationInterval = 2, 20*time.Minute
+		c.start()
+
+		// The first batch lists the 255 other directories of generation 0, which is the budget of two minutes.
+		c.run(grace)
+		next := c.meta.View().Generations().AuditNext
+		require.Greater(t, next, uint32(255))
+		c.run(time.Minute)
+		require.Equal(t, next, c.meta.View().Generations().AuditNext)
+		c.run(2 * time.Minute)
+		require.Zero(t, c.meta.View().Generations().AuditNext)
 	})
 }
 

@@ -200,8 +200,8 @@ func (m *model) checkRecovery(execute bool) {
 	m.trim(m.partitions()[0], m.partition(m.partitions()[0]).LogStart+m.random.Int64N(2)*min(3, m.unread(m.partitions()[0])))
 	m.upload(m.partitions()...)
 	m.stop()
-	before, auditObjects := m.meta.View(), pick(m, []int{0, 1})
-	plan := m.plan(auditObjects)
+	before, auditRequests := m.meta.View(), pick(m, []int{0, 1})
+	plan := m.plan(auditRequests)
 	require.NoError(m.t, plan.CheckComplete())
 	require.Zero(m.t, plan.Report.LostRecords())
 	m.check(plan.View)
@@ -217,7 +217,7 @@ func (m *model) checkRecovery(execute bool) {
 		return
 	}
 	m.countCommands()
-	m.recoverCluster(auditObjects)
+	m.recoverCluster(auditRequests)
 	m.recovered, m.views = true, []*fsm.View{m.meta.View()}
 }
 

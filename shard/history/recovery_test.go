@@ -115,3 +115,18 @@ func TestRecoveryReportsMissingSealedObject(t *testing.T) {
 		require.Equal(t, len(objects)-1, c.plan(0).Objects)
 	})
 }
+
+func TestRecoveryWorksWithMoreMissingSegmentsThanItLists(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		id := c.createTopic("t", 1, nil)[0]
+		c.remove(c.uploadSealed(id)[:7]...)
+		c.batchObjects, c.maxMissing = 2, 3
+		plan := c.recoverCluster(0)
+		require.ErrorIs(t, plan.CheckComplete(), recovery.ErrIncomplete)
+		require.Len(t, plan.Report.Missing(), 3)
+		require.Equal(t, 4, plan.FurtherMissing)
+		require.EqualValues(t, 14*segmentRecords, c.partition(id).UploadedEnd)
+	})
+}

@@ -13,7 +13,8 @@ import (
 
 const (
 	// MaxReleasesInFlight limits the objects that have left the release queue and are not deleted or purged yet. It keeps
-	// the deletion of a long history from taking the memory that sealing has saved.
+	// the deletion of a long history from taking the memory that sealing has saved. It separately limits the segments
+	// that are unsealed for those purges.
 	MaxReleasesInFlight = 100_000
 	// smallPercent is the share of that limit up to which a deletion may use the limit a second time. The objects of a
 	// large deletion can fill the first for a day, while they wait for their purges.
@@ -103,7 +104,7 @@ func (k *Keeper) releaseTask(ref fsm.Reference, n int) task {
 		if !page.Damaged(err) || !waitedForPage {
 			return err
 		}
-		k.log.Warn("discarding the reference to a lost page whose records were deleted; the audit will delete their objects",
+		k.log.Warn("discarding the reference to a lost page whose records were deleted; the audit will find their objects as orphans",
 			"object", ref.Object, "partition_id", ref.PartitionID)
 		discard := &metav1.DiscardReference{PartitionId: ref.PartitionID, Page: ref.Object, BaseOffset: ref.BaseOffset}
 		_, err = k.propose(ctx, fsm.NewCommand(discard))

@@ -30,17 +30,13 @@ type splitSearch struct {
 }
 
 // unsealSplit unseals the remaining segments of the objects that have lost one, so that they can be purged. An object's
-// footer tells where those are. An object first waits for one round, in which a deletion often releases the rest of it.
+// footer tells where those are.
 func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 	s := &splitSearch{view: view, wanted: make(map[fsm.Reference][][2]int64), footers: make(map[string][]*metav1.SegmentEntry)}
 	var tasks []task
-	split := make(map[string]bool)
-	for name := range view.SplitObjects() {
-		if split[name] = true; k.wasSplit[name] {
-			tasks = append(tasks, task{name, func(ctx context.Context) error { return s.readFooter(ctx, k.Bucket, name) }})
-		}
+	for _, name := range k.dueSplit(view) {
+		tasks = append(tasks, task{name, func(ctx context.Context) error { return s.readFooter(ctx, k.Bucket, name) }})
 	}
-	k.wasSplit = split
 	err := k.run(ctx, tasks)
 	err = cmp.Or(err, s.searchPages(ctx, k.Bucket))
 	tasks = nil
@@ -53,6 +49,29 @@ func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 	}
 	err = cmp.Or(err, k.run(ctx, tasks))
 	return cmp.Or(err, k.finishSplit(ctx, s.footers))
+}
+
+// dueSplit returns the split objects to unseal in this round, in the order of their purges.
+//
+// An object first waits for one round, in which a deletion often releases the rest of it. It also waits while too many
+// segments are in memory for the purges of others, because hundreds of partitions may share each object.
+func (k *Keeper) dueSplit(view *fsm.View) []string {
+	var due []string
+	split := make(map[string]bool)
+	for name := range view.SplitObjects() {
+		if split[name] = true; k.wasSplit[name] && !k.waits(name) {
+			due = append(due, name)
+		}
+	}
+	if k.wasSplit = split; len(due) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(due, func(a, b string) int { return cmp.Compare(view.ObjectDeadSinceMs(a), view.ObjectDeadSinceMs(b)) })
+	n := 0
+	for segments := view.UnsealedForPurges(); n < len(due) && segments < k.cfg.MaxInFlight; n++ {
+		segments += view.ObjectSegments(due[n])
+	}
+	return due[:n]
 }
 
 // finishSplit handles the objects that are still split. If a page is in the way, the object waits like that page.

@@ -3,8 +3,10 @@ package inventory
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"strings"
 	"sync"
 
@@ -83,10 +85,6 @@ func (l *Listing) Has(name string) bool {
 	return ok || l.Pages[name].Copies > 0
 }
 
-// FitsOneBatch reports whether the cluster is so small that it can be listed as a whole. That takes fewer requests than
-// listing each directory.
-func FitsOneBatch(view *fsm.View) bool { return Lister{}.FitsOneBatch(view) }
-
 // Lister lists the objects of one cluster.
 type Lister struct {
 	Bucket    object.Lister
@@ -101,16 +99,27 @@ type Lister struct {
 
 func (ls Lister) batchObjects() int { return cmp.Or(ls.BatchObjects, BatchObjects) }
 
-// FitsOneBatch is like the function of that name, but uses the Lister's limit.
+// FitsOneBatch reports whether the cluster is so small that it can be listed as a whole. That takes fewer requests than
+// listing each directory.
 func (ls Lister) FitsOneBatch(view *fsm.View) bool {
 	return view.NumObjects() <= int64(ls.batchObjects())
+}
+
+// ErrTooMany means that the bucket has far more objects than the metadata knows.
+var ErrTooMany = errors.New("the bucket has too many objects to list at once")
+
+// Whole lists a cluster that fits one batch according to its metadata. The orphans that the janitor keeps may be any
+// number, so Whole returns ErrTooMany once it has seen two batches.
+func (ls Lister) Whole(ctx context.Context) (*Listing, error) {
+	l := newListing(0, lastDirectory)
+	return l, ls.walk(ctx, ls.ClusterID+"/", l, new(sync.Mutex), 2*ls.batchObjects())
 }
 
 // All lists the whole cluster, but keeps only the objects from a directory on. It finds every generation, even one that
 // the metadata does not know.
 func (ls Lister) All(ctx context.Context, first Directory) (*Listing, error) {
 	l := newListing(first, lastDirectory)
-	return l, ls.walk(ctx, ls.ClusterID+"/", l, new(sync.Mutex), l.Covers)
+	return l, ls.walk(ctx, ls.ClusterID+"/", l, new(sync.Mutex), math.MaxInt)
 }
 
 // Unswept lists the generations that are not swept. The metadata may be a backup, so it continues beyond the newest
@@ -122,7 +131,7 @@ func (ls Lister) Unswept(ctx context.Context, g fsm.Generations) (*Listing, erro
 	l := newListing(FirstOf(g.FirstUnswept), lastDirectory)
 	for generation, last := g.FirstUnswept, g.Newest; generation <= last+1+ls.Lookahead; generation++ {
 		before := len(l.Objects) + len(l.Pages)
-		if err := ls.walk(ctx, FirstOf(generation).prefix(ls.ClusterID), l, new(sync.Mutex), nil); err != nil {
+		if err := ls.walk(ctx, FirstOf(generation).prefix(ls.ClusterID), l, new(sync.Mutex), math.MaxInt); err != nil {
 			return nil, err
 		}
 		if len(l.Objects)+len(l.Pages) > before {
@@ -157,7 +166,7 @@ func (ls Lister) Batch(ctx context.Context, from, to Directory) (*Listing, error
 	for range max(ls.Parallel, 1) {
 		eg.Go(func() error {
 			for d, ok := take(); ok; d, ok = take() {
-				if err := ls.walk(ctx, d.prefix(ls.ClusterID), l, &mu, nil); err != nil {
+				if err := ls.walk(ctx, d.prefix(ls.ClusterID), l, &mu, math.MaxInt); err != nil {
 					return err
 				}
 			}
@@ -167,16 +176,20 @@ func (ls Lister) Batch(ctx context.Context, from, to Directory) (*Listing, error
 	return l, eg.Wait()
 }
 
-// walk adds the objects under a prefix to a listing that mu guards. If keep is not nil, it selects the objects.
-func (ls Lister) walk(ctx context.Context, prefix string, l *Listing, mu *sync.Mutex, keep func(name string) bool) error {
+// walk adds the objects under a prefix to a listing that mu guards, as far as it covers them. It returns ErrTooMany if
+// the listing gets more than limit objects.
+func (ls Lister) walk(ctx context.Context, prefix string, l *Listing, mu *sync.Mutex, limit int) error {
 	names := 0
 	err := object.Walk(ctx, ls.Bucket, prefix, func(a object.Attributes) error {
 		names++
-		if keep != nil && !keep(a.Name) {
-			return nil
-		}
 		mu.Lock()
 		defer mu.Unlock()
+		if len(l.Objects) > limit {
+			return ErrTooMany
+		}
+		if !l.Covers(a.Name) {
+			return nil
+		}
 		if name, ok := page.Of(a.Name); ok {
 			l.Pages[name] = Page{a, l.Pages[name].Copies + 1}
 		} else if strings.HasSuffix(a.Name, segment.NameSuffix) {
