@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 var (
@@ -19,6 +21,7 @@ var (
 	snapshotBytes = Resource{"shard snapshots (bytes)", 1024}
 	metadataBytes = Resource{"metadata backup (bytes)", 512}
 	objects       = Resource{"objects", 10}
+	pages         = Resource{"pages", 5} // A run that seals nothing fails, because its samples are 0.
 	objectBytes   = Resource{"objects (KiB)", 32}
 	restartTime   = Resource{"restart time (ms)", 2000}
 	// restartWork stands in for the CPU time of a restart, which the virtual clock does not count.
@@ -36,15 +39,19 @@ const chartsMetric = "streamhouse_chart_samples_bytes"
 
 // addBucket samples a bucket, given the sizes of its objects by name.
 func (s Samples) addBucket(sizes map[string]int64) {
-	var total int64
+	var total, numPages int64
 	var newestBackup string
 	for name, size := range sizes {
 		total += size
 		if strings.Contains(name, "/metadata/") {
 			newestBackup = max(newestBackup, name)
 		}
+		if fsm.IsPage(name) {
+			numPages++
+		}
 	}
 	s.Add(objects, float64(len(sizes)))
+	s.Add(pages, float64(numPages))
 	s.Add(objectBytes, float64(total)/1024)
 	s.Add(metadataBytes, float64(sizes[newestBackup]))
 }

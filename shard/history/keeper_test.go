@@ -16,6 +16,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -153,6 +154,23 @@ func TestCompactionUnsealsItsTopic(t *testing.T) {
 		c.run(settleTime)
 		require.False(t, c.partition(id).HasSealed())
 		require.EqualValues(t, 14*segmentRecords, c.partition(id).CompactedEnd)
+	})
+}
+
+func TestTopicThatIsTooLargeToCompactKeepsSealing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		id := c.createTopic("t", 1, nil)[0]
+		c.uploadSealed(id)
+		c.stop()
+		c.do(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{fsm.ConfigCleanupPolicy: "compact"}})
+		c.partition(id).Segments[0].Page.Segments += merge.MaxUnsealedSegments // Uploading that many would take minutes.
+		c.upload(id)
+		c.upload(id)
+		c.start()
+		c.run(6 * generationInterval)
+		require.Equal(t, "1000004 4 4 . . . .", layout(c.partition(id)))
 	})
 }
 
