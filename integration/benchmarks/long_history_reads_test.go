@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -31,7 +32,8 @@ func measureSealedReads(b *testing.B, partitions int32) {
 			return func() float64 {
 				partition++
 				a.Bucket.SetDelay(delay)
-				return a.read(b, partition, 1, slot, 1, slot == sealedSlot).Seconds() * 1e3
+				untilFirst, _ := a.read(b, partition, 1, slot, 1, slot == sealedSlot)
+				return untilFirst.Seconds() * 1e3
 			}
 		}
 		ms := interleave(b, 7,
@@ -48,7 +50,7 @@ func measureSealedReads(b *testing.B, partitions int32) {
 		replay := func(slot int64) func() float64 {
 			var first int32
 			return func() float64 {
-				took := a.read(b, first, width, slot, records, slot == sealedSlot)
+				_, took := a.read(b, first, width, slot, records, slot == sealedSlot) // The seek has its own row.
 				first += width
 				return float64(width*records*synthetic.ValueBytes) / 1e6 / took.Seconds()
 			}
@@ -60,8 +62,11 @@ func measureSealedReads(b *testing.B, partitions int32) {
 	})
 }
 
-// read returns the time that a new Kafka client takes to read and verify some records of consecutive partitions.
-func (a *agedNode) read(b *testing.B, firstPartition, partitions int32, slot, recordsEach int64, sealed bool) time.Duration {
+// read returns the time that a new Kafka client takes to read and verify some records of consecutive partitions,
+// divided at the first response.
+func (a *agedNode) read(
+	b *testing.B, firstPartition, partitions int32, slot, recordsEach int64, sealed bool,
+) (untilFirst, rest time.Duration) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), 2*time.Minute)
 	defer cancel()
@@ -77,6 +82,7 @@ func (a *agedNode) read(b *testing.B, firstPartition, partitions int32, slot, re
 	for left := int64(partitions) * recordsEach; left > 0; {
 		fetches := cl.PollFetches(ctx)
 		require.NoError(b, fetches.Err())
+		untilFirst = cmp.Or(untilFirst, time.Since(start))
 		for r := range fetches.RecordsAll() {
 			err := synthetic.CheckValue(r.Partition, r.Offset, r.Value)
 			if r.Offset != next[r.Partition] {
@@ -89,9 +95,9 @@ func (a *agedNode) read(b *testing.B, firstPartition, partitions int32, slot, re
 			left--
 		}
 	}
-	took := time.Since(start)
+	rest = time.Since(start) - untilFirst
 	if sealed {
 		require.Positive(b, a.Bucket.Requests().Since(before).PageGets, "the read has not downloaded a page")
 	}
-	return took
+	return untilFirst, rest
 }
