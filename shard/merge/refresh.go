@@ -10,16 +10,19 @@ import (
 
 // A full survey reads every segment, which is too slow to repeat for each job. It therefore divides each partition at a
 // settled offset, below which neither an upload nor a merge can make a merge due. The segments from there on are the
-// tail. A refresh reads only the tails, the recent uploads, and the purges and compactions that are due already.
+// tail. A refresh reads only the tails that have changed or had a merge due, the recent uploads, and the purges and
+// compactions that are due already.
 //
 // A refresh builds its runs from the current view, so an old survey never causes a job on segments that are gone. It
-// can only miss work until the next full survey: a purge or a compaction that has become due, or a merge of settled
-// segments after a config change or a rewrite.
+// can only miss work until the next full survey: a purge or a compaction that has become due, a merge after a config
+// change, or one of settled segments after a rewrite.
 
 // baseline is what a full survey of a shard leaves for the refreshes, which share it and do not modify it.
 type baseline struct {
 	// settled holds the settled offsets by partition id. The offset of a partition that the survey did not see is 0.
 	settled map[uint64]int64
+	// idle holds the partitions in which no merge was due, by id. Any change replaces a partition with a new one.
+	idle map[uint64]*fsm.Partition
 	// locations holds all segments of the objects that are due for a purge, and the settled segments of the objects that
 	// a merge may read.
 	locations map[string][]location
@@ -30,7 +33,10 @@ type baseline struct {
 }
 
 func newBaseline() *baseline {
-	return &baseline{settled: make(map[uint64]int64), locations: make(map[string][]location), dead: make(map[string]bool)}
+	return &baseline{
+		settled: make(map[uint64]int64), idle: make(map[uint64]*fsm.Partition),
+		locations: make(map[string][]location), dead: make(map[string]bool),
+	}
 }
 
 // location identifies a segment by its last offset, which stays valid when other segments are trimmed or merged.
@@ -44,8 +50,8 @@ func (b *baseline) tailIndex(p partition) int { return p.SegmentIndex(b.settled[
 
 // settledOffset returns where the tail of a partition starts. The tail includes the small segments before the earliest
 // due run, or before the end of the partition, because the result of a merge or an upload can complete their stretch.
-func (p Policy) settledOffset(part partition) int64 {
-	offset := p.mergedEnd(part)
+func settledOffset(part partition, mergedEnd int64) int64 {
+	offset := mergedEnd
 	for _, seg := range slices.Backward(part.Segments[:part.SegmentIndex(offset)]) {
 		if !IsSmall(seg) || fsm.IsLost(seg.Object) {
 			break

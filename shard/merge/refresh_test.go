@@ -121,6 +121,20 @@ func TestRefreshDoesNotReadSettledSegments(t *testing.T) {
 	}
 }
 
+func TestRefreshDoesNotReadUnchangedPartitions(t *testing.T) {
+	m := newModel(t, []modelTopic{{partitions: 4}})
+	ids := m.topic().PartitionIDs
+	for range fanIn - 1 {
+		m.commit(1<<10, ids...)
+	}
+	survey := defaultPolicy.Survey(m.state.View(), m.now, Scope{})
+	m.commit(1<<10, ids[0])
+	examined := 0
+	scope := Scope{SkipObject: func(string) bool { examined++; return false }}
+	require.Len(t, defaultPolicy.refresh(survey, m.state.View(), m.now, scope)[0].merges, 1)
+	require.Equal(t, fanIn, examined)
+}
+
 func TestMergeTakesSettledSegmentsOfItsSourcesAlong(t *testing.T) {
 	m := newModel(t, []modelTopic{{partitions: 2}})
 	ids := m.topic().PartitionIDs

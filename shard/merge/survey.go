@@ -127,8 +127,11 @@ func (p Policy) Survey(view *fsm.View, now time.Time, scope Scope) []*Shard {
 				s.countSegment(part, seg)
 			}
 		}
-		s.baseline.settled[part.ID] = p.settledOffset(part)
-		s.addPartition(part, now.UnixMilli())
+		mergedEnd, merges := p.mergedEnd(part), len(s.merges)
+		s.baseline.settled[part.ID] = settledOffset(part, mergedEnd)
+		if s.addPartition(part, now.UnixMilli()); mergedEnd == part.UploadedEnd && len(s.merges) == merges {
+			s.baseline.idle[part.ID] = part.Partition
+		}
 	}
 	findSharedObjects(view, shards)
 	for _, s := range shards {
