@@ -29,8 +29,8 @@ var (
 // storeDelay is the time that the synthetic bucket takes for each request, unless a row needs another.
 const storeDelay = 30 * time.Millisecond
 
-// BenchmarkHistory measures a node that has a year of history at 100 MB/s in a synthetic bucket. With -update-docs, each
-// part publishes its own table.
+// BenchmarkHistory measures a node that has a year of history at 100 MB/s in a synthetic bucket. With -update-docs,
+// each part publishes its own table.
 func BenchmarkHistory(b *testing.B) {
 	pages := newPublisher(b)
 	for _, part := range []struct {

@@ -215,11 +215,12 @@ func (pl *plan) use(r *reading) error {
 		if err != nil || next == nil {
 			return err
 		}
-		if err := next.scan(r); err != nil && pl.records == 0 {
-			return err
-		} else if err != nil { // The plan has records to deliver, so it leaves the error for the next plan to report.
+		if err := next.scan(r); err != nil {
+			if pl.records == 0 {
+				return err
+			}
 			pl.lowerLimit(pl.records)
-			return nil
+			return nil // The plan has records to deliver, so it leaves the error for the next plan to report.
 		}
 	}
 }
