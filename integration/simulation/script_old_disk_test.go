@@ -51,8 +51,7 @@ func TestClusterWithOldDisksStops(t *testing.T) {
 				restore()
 				s.c.AwaitExits()
 				s.c.Bucket.Settle()
-				before, err := s.c.Bucket.Names(ctx, "")
-				s.must(err)
+				before := s.namesWithoutProbes(ctx)
 				if outage {
 					s.c.Bucket.Set(bucket.Behavior{Latency: cluster.HealthyBucket.Latency, Reject: 1})
 				}
@@ -69,14 +68,21 @@ func TestClusterWithOldDisksStops(t *testing.T) {
 						s.must(errors.Join(fmt.Errorf("node %s has not stopped with the advice to recover", n.ID), err))
 					}
 				}
-				after, err := s.c.Bucket.Names(ctx, "")
-				if s.must(err); !slices.Equal(before, after) {
+				if after := s.namesWithoutProbes(ctx); !slices.Equal(before, after) {
 					s.must(fmt.Errorf("the bucket has changed from %v to %v", before, after))
 				}
 				s.must(s.recoverFromBucket(ctx, uploadedEnds(current)))
 			})
 		})
 	}
+}
+
+// namesWithoutProbes lists the bucket. Nodes probe the store during an outage, and a node that stops during its probe
+// leaves the object behind, which holds no data of the cluster.
+func (s *scenario) namesWithoutProbes(ctx context.Context) []string {
+	names, err := s.c.Bucket.Names(ctx, "")
+	s.must(err)
+	return slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, "probe/node-") })
 }
 
 // The old disks know neither the newer pages nor the objects in them, and refer to pages that have been replaced since.
