@@ -23,8 +23,9 @@ import (
 const (
 	// idleInterval is the least time between two full surveys, and between two plans while nothing is due.
 	idleInterval = time.Second
-	// A refresh is followed by a pause of a multiple of its duration, which limits its share of a CPU. Full surveys are
-	// spaced like the refreshes of an idle merger, but by at least minSurveyPauses times their duration.
+	// Refreshes are spaced by a multiple of their duration, which limits their share of a CPU. The job between two of
+	// them counts toward that time. Full surveys are spaced like the refreshes of an idle merger, but by at least
+	// minSurveyPauses times their duration.
 	idleSurveyPauses = 100
 	busySurveyPauses = 3
 	minSurveyPauses  = 20
@@ -161,7 +162,7 @@ func (m *Merger) Run(ctx context.Context) error {
 		view := m.cfg.Metadata.View()
 		m.reportHeld(view)
 		shards := m.plan(view)
-		wait, idle := busySurveyPauses*m.refreshTime, idleAfter(m.refreshTime)
+		nextPlanAt, idle := time.Now().Add(busySurveyPauses*m.refreshTime), idleAfter(m.refreshTime)
 		switch {
 		case m.runNext(ctx, view, shards):
 		case len(m.writes) > 0:
@@ -171,9 +172,9 @@ func (m *Merger) Run(ctx context.Context) error {
 			}
 		default:
 			m.buffer = nil
-			wait = pause.Aligned(idle)
+			nextPlanAt = time.Now().Add(pause.Aligned(idle))
 		}
-		if pause.For(ctx, wait) != nil {
+		if pause.For(ctx, time.Until(nextPlanAt)) != nil {
 			return nil
 		}
 	}
