@@ -46,14 +46,14 @@ func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req
 	if req.Committed && hasTransactions(stored) {
 		res.Aborted, err = rd.abortedSet(ctx, &f, stored)
 	}
-	if p := f.manifest; f.Offset < p.UploadedEnd {
-		res.Resolve = func(ref *fsm.Segment, offset int64) (*fsm.Segment, error) {
-			s, err := rd.resolveSealed(ctx, p, ref, offset)
-			if page.Damaged(err) { // A replica may still have the records of a lost page.
-				return ref, nil
-			}
-			return s, err
+	id := ref.Partition.ID
+	res.Resolve = func(sealed *fsm.Segment, offset int64) (*fsm.Segment, error) {
+		// The caller's manifest may be newer than that of the read, which then lacks the reference.
+		s, err := rd.resolveSealed(ctx, &fsm.Partition{ID: id, Segments: []fsm.Segment{*sealed}}, sealed, offset)
+		if page.Damaged(err) { // A replica may still have the records of a lost page.
+			return sealed, nil
 		}
+		return s, err
 	}
 	return res, err
 }

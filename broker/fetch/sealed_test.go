@@ -186,6 +186,23 @@ func TestFetchDownloadsPagesConcurrently(t *testing.T) {
 	})
 }
 
+func TestQueueReadResolvesAReferenceFromNewerMetadata(t *testing.T) {
+	f, ids := newSegmentsFixture(t, 1)
+	f.Script(t, ids[0], "p p p")
+	ref, err := f.locator.Partition(t.Context(), "t", 0)
+	require.NoError(t, err)
+	res, err := f.ReadForQueue(t.Context(), ref, share.ReadRequest{Offset: 12, MaxBytes: 1000})
+	require.NoError(t, err)
+	for end := int64(15); end <= 17; end++ {
+		f.UploadAs(t, fmt.Sprint("later-", end), ids[0], end)
+	}
+	f.Seal(t, ids[0], 14, 16)
+	sealed, _ := f.manifest(ids[0]).FindSegment(15)
+	s, err := res.Resolve(sealed, 15)
+	require.NoError(t, err)
+	require.Equal(t, "later-16", s.Object)
+}
+
 func TestQueueReadResolvesItsSealedSegments(t *testing.T) {
 	f, ids := newSegmentsFixture(t, 1)
 	plain := f.manifest(ids[0])
