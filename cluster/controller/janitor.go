@@ -197,7 +197,7 @@ func (j *janitor) deleteObject(ctx context.Context, name string) error {
 }
 
 // noteOverdue records the oldest object that was due at the start of a round and is still not deleted. That includes
-// the objects that wait in a release queue, and the split ones, whose purges no shard leader knows to be late.
+// the objects that wait in a release queue, and the split ones, which the shard leaders' surveys skip.
 func (j *janitor) noteOverdue(roundStart time.Time) {
 	var oldestMs int64
 	note := func(sinceMs int64) {
@@ -215,7 +215,9 @@ func (j *janitor) noteOverdue(roundStart time.Time) {
 		note(queue[0].DeletedMs)
 	}
 	for name := range view.SplitObjects() {
-		note(view.ObjectDeadSinceMs(name) + j.cfg.PurgeWithin.Milliseconds())
+		if sinceMs := view.ObjectDeadSinceMs(name); sinceMs != 0 { // A recovery can split an object without deleting from it.
+			note(sinceMs + j.cfg.PurgeWithin.Milliseconds())
+		}
 	}
 	j.oldestDueMs.Store(oldestMs)
 }

@@ -12,6 +12,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -58,6 +59,32 @@ func TestRecoveryLeavesReplacedTopicToTheOperator(t *testing.T) {
 		require.Zero(t, c.meta.View().ReleasesInFlight())
 		require.Subset(t, slices.Collect(maps.Keys(c.stored())), objects)
 		require.Equal(t, len(objects), c.counter("streamhouse_janitor_objects_kept"))
+	})
+}
+
+func TestObjectThatARecoverySplitsIsNotOverdue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		replaced := c.createTopic("t", 1, nil)[0]
+		objects := c.uploadSealed(c.createTopic("kept", 1, nil)[0], replaced)
+		c.hook.Store(new(func(op, name string) error {
+			if op == "PUT" && fsm.IsPage(name) || op == "GET" && name == objects[0] {
+				return object.ErrDenied
+			}
+			return nil
+		}))
+		require.NoError(t, c.editor().Unseal(c.ctx(), replaced, 0, 1))
+		c.run(settleTime)
+		c.stop() // No backup has what follows.
+		c.deleteTopic("t")
+		c.do(&metav1.CreateTopic{Name: "t", Uuid: []byte("0123456789abcdef"), Partitions: 1})
+		recreated, _ := c.meta.View().Topic("t")
+		c.upload(recreated.PartitionIDs[0])
+		c.recoverCluster(0)
+		c.run(settleTime)
+		require.Equal(t, objects[:1], slices.Collect(c.meta.View().SplitObjects()))
+		require.Zero(t, c.counter("streamhouse_janitor_deletion_overdue_seconds"))
 	})
 }
 
