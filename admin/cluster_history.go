@@ -20,7 +20,9 @@ func (a *Cluster) describeHistory(ctx context.Context, view *fsm.View) (_ *strea
 	h := &streamhousev1.HistoryStatus{
 		EntriesInMemory: s.Entries, SealedSegments: s.SealedSegments, QueuedSegments: s.QueuedSegments,
 		PageReferences: s.References, PageBytes: s.PageBytes, NewestGeneration: s.NewestGeneration, UnsweptGenerations: s.UnsweptGenerations,
-		AuditRatio: s.AuditRatio, AuditedMs: s.AuditedMs, ListedWhole: inventory.Lister{}.FitsOneBatch(view),
+		AuditRatio: s.AuditRatio, AuditedMs: s.AuditedMs,
+		// The janitor also audits a small cluster in batches if its bucket has too many kept orphans.
+		ListedWhole: inventory.Lister{}.FitsOneBatch(view) && view.Generations().AuditNext == 0,
 	}
 	if level := view.FeatureLevel(); level < fsm.FeatureLevelHistory {
 		h.Obstacle = fmt.Sprintf("the cluster is at feature level %d, but sealing requires level %d; upgrade all nodes and finish the upgrade",

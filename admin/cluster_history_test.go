@@ -57,6 +57,15 @@ func TestSealedSegmentsAreCounted(t *testing.T) {
 	require.EqualValues(t, 77, f.storage(t).History.GetBackupBytes())
 }
 
+func TestAuditInBatchesIsNotReportedAsOneListing(t *testing.T) {
+	f := newFixture(t)
+	f.createSealedTopic(t)
+	require.True(t, f.storage(t).History.ListedWhole)
+	_, err := f.Meta.Propose(t.Context(), fsm.NewCommand(&metav1.NoteAudit{NextDirectory: 1}))
+	require.NoError(t, err)
+	require.False(t, f.storage(t).History.ListedWhole)
+}
+
 func TestHeldUpgradeIsAnObstacleToSealing(t *testing.T) {
 	f := newFixture(t)
 	f.Meta.SetFeatureLevel(t, fsm.FeatureLevelHistory-1)

@@ -41,10 +41,12 @@ func (j *janitor) scan(
 ) (*findings, error) {
 	start := time.Now()
 	listing, err := list()
+	if listing != nil { // A listing that was given up has made requests too.
+		j.charge(listing.Requests, period)
+	}
 	if err != nil {
 		return nil, err
 	}
-	j.charge(listing.Requests, period)
 	// An earlier leader may have deleted a marked object. A PUT that had timed out can also recreate one after its
 	// deletion, and it must then be deleted again.
 	for d := range before.DroppedObjects() {

@@ -241,8 +241,9 @@ func TestBucketWithManyKeptOrphansIsListedInBatches(t *testing.T) {
 			c.put(early, map[uint64]int64{id: 1000}) // The metadata does not know this offset, so the janitor keeps the object.
 		}
 		lister := inventory.Lister{Bucket: c.bucket, ClusterID: "C", BatchObjects: c.batchObjects}
-		_, err := lister.Whole(c.ctx())
+		aborted, err := lister.Whole(c.ctx())
 		require.ErrorIs(t, err, inventory.ErrTooMany)
+		require.Positive(t, aborted.Requests)
 		require.Equal(t, 14+2*c.batchObjects, c.plan(0).Objects)
 
 		c.do(&metav1.NoteAudit{NextDirectory: 1})

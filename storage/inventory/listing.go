@@ -197,11 +197,11 @@ func (ls Lister) walk(ctx context.Context, prefix string, l *Listing, mu *sync.M
 		}
 		return nil
 	})
-	if err != nil {
-		return fmt.Errorf("list %s: %w", prefix, err)
-	}
 	mu.Lock()
 	defer mu.Unlock()
 	l.Requests += names/namesPerRequest + 1
+	if err != nil {
+		return fmt.Errorf("list %s: %w", prefix, err)
+	}
 	return nil
 }
