@@ -240,13 +240,14 @@ func (v *View) ObjectSegments(name string) int {
 	return int(o.live + o.sealed)
 }
 
-// UnsealedForPurges returns the number of segments in the objects that were split and are now wholly in memory. It
-// takes time in proportion to all objects in memory.
-func (v *View) UnsealedForPurges() (n int) {
+// UnsealedForPurges returns the number of segments in the objects that were split and are now wholly in memory, by
+// their ObjectDeadSinceMs. It takes time in proportion to all objects in memory.
+func (v *View) UnsealedForPurges() map[int64]int {
+	segments := make(map[int64]int)
 	for _, o := range v.objects.All() {
 		if o.releasedMs != 0 && o.sealed == 0 {
-			n += int(o.live)
+			segments[o.deadSinceMs] += int(o.live)
 		}
 	}
-	return n
+	return segments
 }

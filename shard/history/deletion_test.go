@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -200,12 +201,63 @@ func TestPurgesUnsealOnlyALimitedNumberOfSegments(t *testing.T) {
 			require.NoError(t, err)
 			c.run(time.Hour)
 		}
-		require.Equal(t, 6, c.meta.View().UnsealedForPurges())
+		require.Equal(t, []int{6}, slices.Collect(maps.Values(c.meta.View().UnsealedForPurges())))
 		require.Equal(t, 4+2, strings.Count(layout(c.partition(kept[0])), "."), "the entries between the two objects must stay sealed")
 
 		c.start()
 		c.run(settleTime)
 		for _, name := range shared {
+			require.False(t, c.stored()[name])
+		}
+	})
+}
+
+func TestObjectsThatCannotBePurgedDoNotStopOtherPurges(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, fsm.FeatureLevelHistory)
+		c.maxInFlight = 30
+		c.start()
+		missing := c.uploadSealed(append(c.createTopic("first", 1, nil), c.createTopic("kept", 5, nil)...)...)
+		intact := c.uploadSealed(append(c.createTopic("second", 1, nil), c.createTopic("kept-too", 1, nil)...)...)
+		c.remove(missing[:10]...)
+		c.deleteTopic("first")
+		c.run(settleTime)
+		c.deleteTopic("second")
+		c.run(3 * settleTime)
+		for _, name := range intact {
+			require.False(t, c.stored()[name])
+		}
+		require.Equal(t, []int{30}, slices.Collect(maps.Values(c.meta.View().UnsealedForPurges())))
+	})
+}
+
+func TestLostPageKeepsTheOtherEntriesOfItsObjectsSealed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		kept := c.createTopic("kept", 12, nil)
+		objects := c.uploadSealed(append(c.createTopic("deleted", 1, nil), kept...)...)
+		c.stop()
+		copies := page.Copies(c.partition(kept[0]).Segments[0].Object)
+		restore := c.remove(copies[:]...)
+		c.maxInFlight = len(kept) // One object fills the budget.
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Minute})
+		c.deleteTopic("deleted")
+		for range 4 { // The rounds see the deletion, release it, find the lost page, and pass over its objects.
+			_, _ = keeper.Round(c.ctx())
+			c.run(time.Minute)
+		}
+		require.Equal(t, ". 3 . 3 2 . . . .", layout(c.partition(kept[1])))
+		require.False(t, c.meta.View().ObjectHasSealed(objects[4]), "the first object of the next page must get the budget")
+
+		c.start()
+		c.run(settleTime)
+		require.True(t, c.stored()[objects[3]])
+		require.False(t, c.stored()[objects[9]])
+		restore()
+		c.run(8 * settleTime)
+		for _, name := range objects {
 			require.False(t, c.stored()[name])
 		}
 	})

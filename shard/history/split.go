@@ -18,13 +18,13 @@ import (
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-// splitSearch collects the entries that the split objects of one round need. It is safe for concurrent use.
+// splitSearch collects the entries that the split objects of one round need. Only readFooter may run concurrently.
 type splitSearch struct {
 	view *fsm.View
-
-	mu sync.Mutex
 	// wanted holds the offset ranges to unseal. Copies of one reference are equal, because they share their summary.
 	wanted map[fsm.Reference][][2]int64
+
+	mu sync.Mutex
 	// footers holds the entries of each object's footer, or nil if the footer is corrupt or missing.
 	footers map[string][]*metav1.SegmentEntry
 }
@@ -32,14 +32,13 @@ type splitSearch struct {
 // unsealSplit unseals the remaining segments of the objects that have lost one, so that they can be purged. An object's
 // footer tells where those are.
 func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
-	s := &splitSearch{view: view, wanted: make(map[fsm.Reference][][2]int64), footers: make(map[string][]*metav1.SegmentEntry)}
-	var tasks []task
-	for _, name := range k.dueSplit(view) {
-		tasks = append(tasks, task{name, func(ctx context.Context) error { return s.readFooter(ctx, k.Bucket, name) }})
+	due := k.dueSplit(view)
+	if len(due) == 0 {
+		return nil
 	}
-	err := k.run(ctx, tasks)
-	err = cmp.Or(err, s.searchPages(ctx, k.Bucket))
-	tasks = nil
+	s := &splitSearch{view: view, wanted: make(map[fsm.Reference][][2]int64), footers: make(map[string][]*metav1.SegmentEntry)}
+	err := cmp.Or(k.searchFooters(ctx, s, due), s.searchPages(ctx, k.Bucket))
+	var tasks []task
 	for _, ref := range slices.SortedFunc(maps.Keys(s.wanted), func(a, b fsm.Reference) int {
 		return cmp.Or(cmp.Compare(a.PartitionID, b.PartitionID), cmp.Compare(a.BaseOffset, b.BaseOffset))
 	}) {
@@ -51,10 +50,8 @@ func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 	return cmp.Or(err, k.finishSplit(ctx, s.footers))
 }
 
-// dueSplit returns the split objects to unseal in this round, in the order of their purges.
-//
-// An object first waits for one round, in which a deletion often releases the rest of it. It also waits while too many
-// segments are in memory for the purges of others, because hundreds of partitions may share each object.
+// dueSplit returns the split objects in the order of their purges. An object first waits for one round, in which a
+// deletion often releases the rest of it.
 func (k *Keeper) dueSplit(view *fsm.View) []string {
 	var due []string
 	split := make(map[string]bool)
@@ -63,15 +60,52 @@ func (k *Keeper) dueSplit(view *fsm.View) []string {
 			due = append(due, name)
 		}
 	}
-	if k.wasSplit = split; len(due) == 0 {
-		return nil
-	}
+	k.wasSplit = split
 	slices.SortStableFunc(due, func(a, b string) int { return cmp.Compare(view.ObjectDeadSinceMs(a), view.ObjectDeadSinceMs(b)) })
-	n := 0
-	for segments := view.UnsealedForPurges(); n < len(due) && segments < k.cfg.MaxInFlight; n++ {
-		segments += view.ObjectSegments(due[n])
+	return due
+}
+
+// searchFooters finds the entries of as many objects as the budget allows. An object with an entry in an unreadable
+// page cannot be purged, so its other entries stay sealed, and the next object takes its place.
+func (k *Keeper) searchFooters(ctx context.Context, s *splitSearch, due []string) (err error) {
+	budget := k.newPurgeBudget(s.view)
+	batch, due := budget.take(due)
+	for start := time.Now(); len(batch) > 0 && time.Since(start) < stepTime; batch, due = budget.take(due) {
+		var tasks []task
+		for _, name := range batch {
+			tasks = append(tasks, task{name, func(ctx context.Context) error { return s.readFooter(ctx, k.Bucket, name) }})
+		}
+		err = cmp.Or(err, k.run(ctx, tasks))
+		err = cmp.Or(err, k.retryPages(ctx, s, batch))
+		for _, name := range batch {
+			ranges := s.sealedRanges(name)
+			if slices.ContainsFunc(ranges, func(r sealedRange) bool { return k.failing(r.ref.Object) }) {
+				budget.refund(name)
+				k.delay(name)
+				delete(s.footers, name)
+				continue
+			}
+			for _, r := range ranges {
+				s.wanted[r.ref] = append(s.wanted[r.ref], r.offsets)
+			}
+		}
 	}
-	return due[:n]
+	return err
+}
+
+// retryPages reads the failing pages that some objects need, without unsealing anything. A success clears the failure.
+func (k *Keeper) retryPages(ctx context.Context, s *splitSearch, objects []string) error {
+	var tasks []task
+	seen := make(map[string]bool)
+	for _, name := range objects {
+		for _, r := range s.sealedRanges(name) {
+			if k.failing(r.ref.Object) && !seen[r.ref.Object] {
+				seen[r.ref.Object] = true
+				tasks = append(tasks, k.unsealTask(r.ref, forPurge, func([]fsm.PageEntry, int) bool { return false }))
+			}
+		}
+	}
+	return k.run(ctx, tasks)
 }
 
 // finishSplit handles the objects that are still split. If a page is in the way, the object waits like that page.
@@ -111,12 +145,23 @@ func (s *splitSearch) readFooter(ctx context.Context, b object.Getter, name stri
 		return fmt.Errorf("find the sealed segments of object %s: %w", name, err)
 	}
 	s.footers[name] = fsm.FooterEntries(footer)
+	return nil
+}
+
+// sealedRange holds the offsets of a segment, and a reference that overlaps them.
+type sealedRange struct {
+	ref     fsm.Reference
+	offsets [2]int64
+}
+
+// sealedRanges returns where the sealed entries of an object are, or nothing if its footer was not read.
+func (s *splitSearch) sealedRanges(name string) (ranges []sealedRange) {
 	for _, e := range s.footers[name] {
 		for _, ref := range s.view.ReferencesIn(e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset()) {
-			s.wanted[ref] = append(s.wanted[ref], [2]int64{e.GetBaseOffset(), e.GetEndOffset()})
+			ranges = append(ranges, sealedRange{ref, [2]int64{e.GetBaseOffset(), e.GetEndOffset()}})
 		}
 	}
-	return nil
+	return ranges
 }
 
 // searchPages finds the entries of the objects whose footers cannot be read, in all pages of their generations.
