@@ -1,7 +1,6 @@
 package benchmarks
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -50,23 +49,23 @@ func measureSealedReads(b *testing.B, partitions int32) {
 		replay := func(slot int64) func() float64 {
 			var first int32
 			return func() float64 {
-				_, took := a.read(b, first, width, slot, records, slot == sealedSlot) // The seek has its own row.
+				_, rate := a.read(b, first, width, slot, records, slot == sealedSlot) // The seek has its own row.
 				first += width
-				return float64(width*records*synthetic.ValueBytes) / 1e6 / took.Seconds()
+				return rate
 			}
 		}
 		a.startAndBackUp(b)
 		defer a.node.Kill()
 		rates := interleave(b, 11, profiled(b, a.Cluster.Cluster, replay(sealedSlot)), replay(unsealedSlot))
-		checkRatio(b, label+"replay at 30 ms for each request, sealed vs. unsealed", "MB/s", atLeast(0.95), rates[0], rates[1])
+		checkRatio(b, label+"replay after the seek at 30 ms for each request, sealed vs. unsealed", "MB/s", atLeast(0.95), rates[0], rates[1])
 	})
 }
 
-// read returns the time that a new Kafka client takes to read and verify some records of consecutive partitions,
-// divided at the first response.
+// read makes a new Kafka client read and verify some records of consecutive partitions. It returns the time until the
+// first response, and the rate of the later ones.
 func (a *agedNode) read(
 	b *testing.B, firstPartition, partitions int32, slot, recordsEach int64, sealed bool,
-) (untilFirst, rest time.Duration) {
+) (untilFirst time.Duration, mbPerSecond float64) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), 2*time.Minute)
 	defer cancel()
@@ -79,10 +78,15 @@ func (a *agedNode) read(
 	before, start := a.Bucket.Requests(), time.Now()
 	cl := kafkaClient(b, a.kafkaAddrs, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{synthetic.Topic: offsets}))
 	defer cl.Close()
+	laterRecords := 0
 	for left := int64(partitions) * recordsEach; left > 0; {
 		fetches := cl.PollFetches(ctx)
 		require.NoError(b, fetches.Err())
-		untilFirst = cmp.Or(untilFirst, time.Since(start))
+		if untilFirst == 0 {
+			untilFirst = time.Since(start)
+		} else {
+			laterRecords += fetches.NumRecords()
+		}
 		for r := range fetches.RecordsAll() {
 			err := synthetic.CheckValue(r.Partition, r.Offset, r.Value)
 			if r.Offset != next[r.Partition] {
@@ -95,9 +99,9 @@ func (a *agedNode) read(
 			left--
 		}
 	}
-	rest = time.Since(start) - untilFirst
+	mbPerSecond = float64(laterRecords*synthetic.ValueBytes) / 1e6 / (time.Since(start) - untilFirst).Seconds()
 	if sealed {
 		require.Positive(b, a.Bucket.Requests().Since(before).PageGets, "the read has not downloaded a page")
 	}
-	return untilFirst, rest
+	return untilFirst, mbPerSecond
 }
