@@ -135,7 +135,7 @@ backup are missing, or if saved changes to the schema registry are lost. In the 
 cases, first check that the object store lists all of its objects, and add --accept-loss
 only if they are permanently lost.
 
-In a long history, the command looks only for the newest millions of objects, and assumes
+In a long history, the command looks only for the newest few million objects, and assumes
 that the older ones exist. The plan says how many segments that leaves unchecked. Add
 --verify-all to look for all of them, which can take hours and may need a higher --timeout.
 
@@ -157,7 +157,7 @@ metadata.`,
 	cmd.Flags().StringVar(&opts.store, "object-store", "", "`URL` of the object store that the cluster used and that the new nodes will use")
 	cmd.Flags().BoolVar(&opts.execute, "execute", false, "prepare the recovery instead of only showing the plan")
 	cmd.Flags().BoolVar(&opts.acceptLoss, "accept-loss", false, "with --execute, continue even if objects or changes to the schema registry are missing")
-	cmd.Flags().BoolVar(&opts.verifyAll, "verify-all", false, "look for the objects of all sealed segments, not only for the newest millions of objects")
+	cmd.Flags().BoolVar(&opts.verifyAll, "verify-all", false, "look for the objects of all sealed segments, not only for the newest few million objects")
 	durationFlag(cmd.Flags(), &opts.quietPeriod, "settle", 10*time.Second, "with --execute, wait this long and fail if the cluster writes to the object store in that time")
 	durationFlag(cmd.Flags(), &timeout, "timeout", 4*time.Hour, "maximum time to wait for the command to complete")
 	cmd.Flags().VarP(&opts.format, "output", "o", "output format: table, json or value")
