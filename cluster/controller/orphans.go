@@ -41,7 +41,7 @@ func (j *janitor) scan(
 ) (*findings, error) {
 	start := time.Now()
 	listing, err := list()
-	if listing != nil { // A listing that was given up has made requests too.
+	if listing != nil { // A failed listing has made requests too.
 		j.charge(listing.Requests, period)
 	}
 	if err != nil {

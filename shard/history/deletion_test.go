@@ -1,6 +1,7 @@
 package history_test
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -232,6 +233,37 @@ func TestObjectsThatCannotBePurgedDoNotStopOtherPurges(t *testing.T) {
 	})
 }
 
+func TestManyUnreadableObjectsDoNotDelayALaterDeletion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		var denied []string
+		for _, id := range c.createTopic("first", 6, nil) {
+			denied = append(denied, c.uploadSealed(id, c.createTopic(fmt.Sprint("kept-", id), 1, nil)[0])...)
+		}
+		intact := c.uploadSealed(c.createTopic("second", 1, nil)[0], c.createTopic("kept", 1, nil)[0])
+		c.stop()
+		c.hook.Store(new(func(_, name string) error {
+			if slices.Contains(denied, name) {
+				return object.ErrDenied
+			}
+			return nil
+		}))
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Minute})
+		c.deleteTopic("first")
+		c.run(time.Second)
+		c.deleteTopic("second")
+		for range 3 {
+			_, _ = keeper.Round(t.Context())
+			c.run(time.Minute)
+		}
+		split := slices.Collect(c.meta.View().SplitObjects())
+		require.Contains(t, split, denied[0])
+		require.NotContains(t, split, intact[0])
+		require.Len(t, split, 6*10)
+	})
+}
+
 func TestLostPageKeepsTheOtherEntriesOfItsObjectsSealed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -244,11 +276,11 @@ func TestLostPageKeepsTheOtherEntriesOfItsObjectsSealed(t *testing.T) {
 		c.maxInFlight = len(kept) // One object fills the budget.
 		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Minute})
 		c.deleteTopic("deleted")
-		for range 4 { // The rounds see the deletion, release it, find the lost page, and pass over its objects.
+		for range 4 { // The rounds see the deletion, release it, and pass over the objects of the lost page twice.
 			_, _ = keeper.Round(c.ctx())
 			c.run(time.Minute)
 		}
-		require.Equal(t, ". 3 . 3 2 . . . .", layout(c.partition(kept[1])))
+		require.Equal(t, "4 . 3 2 . . . .", layout(c.partition(kept[1])))
 		require.False(t, c.meta.View().ObjectHasSealed(objects[4]), "the first object of the next page must get the budget")
 
 		c.start()

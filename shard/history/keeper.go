@@ -167,14 +167,6 @@ func (k *Keeper) waits(name string) bool {
 	return time.Now().Before(k.failures[name].retryAt)
 }
 
-// failing reports whether the last attempt on a page has failed, even if the next one is due.
-func (k *Keeper) failing(name string) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	_, ok := k.failures[name]
-	return ok
-}
-
 // unsealTask returns the task that unseals the wanted entries of a reference. why is a label of the metrics.
 func (k *Keeper) unsealTask(ref fsm.Reference, why string, wanted func(entries []fsm.PageEntry, i int) bool) task {
 	return task{ref.Object, func(ctx context.Context) error {

@@ -7,7 +7,7 @@ import (
 )
 
 // purgeBudget limits the segments that are in memory only because their objects await a purge. Hundreds of partitions
-// may share each object, so the limit on objects does not bound them.
+// may share each object, so limiting the objects is not enough.
 //
 // One deletion can fill the limit for days, or indefinitely if its objects are corrupt. The purges that are due may
 // therefore use the limit a second time, of which each deletion gets only a small share.

@@ -17,7 +17,8 @@ const (
 	// that are unsealed for those purges.
 	MaxReleasesInFlight = 100_000
 	// smallPercent is the share of that limit up to which a deletion may use the limit a second time. The objects of a
-	// large deletion can fill the first for a day, while they wait for their purges.
+	// large deletion can fill the first for a day, while they wait for their purges. It is also each deletion's share
+	// of the second allowance of a purgeBudget.
 	smallPercent = 10
 	// lostPageGraces is the number of grace periods for which a released reference waits for its lost page.
 	lostPageGraces = 7 * 24

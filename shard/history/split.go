@@ -15,18 +15,21 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-// splitSearch collects the entries that the split objects of one round need. Only readFooter may run concurrently.
+// splitSearch collects the entries that the split objects of one round need.
 type splitSearch struct {
 	view *fsm.View
 	// wanted holds the offset ranges to unseal. Copies of one reference are equal, because they share their summary.
 	wanted map[fsm.Reference][][2]int64
 
-	mu sync.Mutex
+	mu sync.Mutex // guards the fields below while tasks run
 	// footers holds the entries of each object's footer, or nil if the footer is corrupt or missing.
 	footers map[string][]*metav1.SegmentEntry
+	// readable holds the pages that the objects need, and whether each was read.
+	readable map[string]bool
 }
 
 // unsealSplit unseals the remaining segments of the objects that have lost one, so that they can be purged. An object's
@@ -36,7 +39,10 @@ func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 	if len(due) == 0 {
 		return nil
 	}
-	s := &splitSearch{view: view, wanted: make(map[fsm.Reference][][2]int64), footers: make(map[string][]*metav1.SegmentEntry)}
+	s := &splitSearch{
+		view: view, wanted: make(map[fsm.Reference][][2]int64),
+		footers: make(map[string][]*metav1.SegmentEntry), readable: make(map[string]bool),
+	}
 	err := cmp.Or(k.searchFooters(ctx, s, due), s.searchPages(ctx, k.Bucket))
 	var tasks []task
 	for _, ref := range slices.SortedFunc(maps.Keys(s.wanted), func(a, b fsm.Reference) int {
@@ -71,15 +77,16 @@ func (k *Keeper) searchFooters(ctx context.Context, s *splitSearch, due []string
 	budget := k.newPurgeBudget(s.view)
 	batch, due := budget.take(due)
 	for start := time.Now(); len(batch) > 0 && time.Since(start) < stepTime; batch, due = budget.take(due) {
+		interleaveDeletions(s.view, batch)
 		var tasks []task
 		for _, name := range batch {
 			tasks = append(tasks, task{name, func(ctx context.Context) error { return s.readFooter(ctx, k.Bucket, name) }})
 		}
 		err = cmp.Or(err, k.run(ctx, tasks))
-		err = cmp.Or(err, k.retryPages(ctx, s, batch))
+		err = cmp.Or(err, k.checkPages(ctx, s, batch))
 		for _, name := range batch {
 			ranges := s.sealedRanges(name)
-			if slices.ContainsFunc(ranges, func(r sealedRange) bool { return k.failing(r.ref.Object) }) {
+			if slices.ContainsFunc(ranges, func(r sealedRange) bool { return !s.readable[r.ref.Object] }) {
 				budget.refund(name)
 				k.delay(name)
 				delete(s.footers, name)
@@ -93,16 +100,34 @@ func (k *Keeper) searchFooters(ctx context.Context, s *splitSearch, due []string
 	return err
 }
 
-// retryPages reads the failing pages that some objects need, without unsealing anything. A success clears the failure.
-func (k *Keeper) retryPages(ctx context.Context, s *splitSearch, objects []string) error {
+// interleaveDeletions orders objects so that their deletions take turns. A step ends after a few failures, and would
+// otherwise never get past a deletion with many unreadable objects.
+func interleaveDeletions(view *fsm.View, objects []string) {
+	turns, counts := make(map[string]int), make(map[int64]int)
+	for _, name := range objects {
+		deletedMs := view.ObjectDeadSinceMs(name)
+		turns[name] = counts[deletedMs]
+		counts[deletedMs]++
+	}
+	slices.SortStableFunc(objects, func(a, b string) int { return cmp.Compare(turns[a], turns[b]) })
+}
+
+// checkPages adds the pages that some objects need to s.readable.
+func (k *Keeper) checkPages(ctx context.Context, s *splitSearch, objects []string) error {
 	var tasks []task
-	seen := make(map[string]bool)
 	for _, name := range objects {
 		for _, r := range s.sealedRanges(name) {
-			if k.failing(r.ref.Object) && !seen[r.ref.Object] {
-				seen[r.ref.Object] = true
-				tasks = append(tasks, k.unsealTask(r.ref, forPurge, func([]fsm.PageEntry, int) bool { return false }))
+			if _, seen := s.readable[r.ref.Object]; seen {
+				continue
 			}
+			s.readable[r.ref.Object] = false
+			tasks = append(tasks, task{r.ref.Object, func(ctx context.Context) error {
+				_, err := page.Read(ctx, k.Bucket, &r.ref)
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.readable[r.ref.Object] = err == nil
+				return err
+			}})
 		}
 	}
 	return k.run(ctx, tasks)

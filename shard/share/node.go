@@ -46,7 +46,7 @@ type ReadResult struct {
 	// Lost is set instead of Batches if a recovery could not restore those offsets.
 	Lost bool
 	// Resolve returns the segment that holds an offset of the batches, given the page reference that does. It returns the
-	// reference if the page is lost. It uses the context of the read, and may be nil without batches.
+	// reference if the page is lost. It uses the context of the read, and is nil if there are no batches.
 	Resolve func(ref *fsm.Segment, offset int64) (*fsm.Segment, error)
 }
 
