@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -32,9 +33,16 @@ func newPair(n *Network, from, to string, local, remote *net.TCPAddr) (near, far
 func (c *conn) Read(b []byte) (int, error) { return c.in.read(b) }
 
 // Write implements net.Conn.
-func (c *conn) Write(b []byte) (int, error) { return c.out.write(b) }
+func (c *conn) Write(b []byte) (int, error) {
+	n, err := c.out.write(b)
+	if n > 0 {
+		c.in.resetIfClosed(n)
+	}
+	return n, err
+}
 
-// Close implements net.Conn. The peer reads the bytes in flight, followed by EOF.
+// Close implements net.Conn. The peer reads the bytes in flight, followed by EOF, unless it causes a reset; see
+// resetIfClosed.
 func (c *conn) Close() error {
 	c.unregister()
 	c.in.endRead(net.ErrClosed)
@@ -95,6 +103,7 @@ type pipe struct {
 	lastArrival   time.Time // the arrival time of the newest segment
 	writerClosed  bool      // the writer has closed; the reader gets EOF after the queue
 	readerClosed  bool      // the reader has closed; writes are silently discarded
+	resetAt       time.Time // see resetIfClosed
 	readErr       error
 	writeErr      error
 	readDeadline  time.Time
@@ -137,6 +146,19 @@ func (p *pipe) endWrite(err error) {
 		p.writerClosed = true
 		p.writeErr = err
 	})
+}
+
+// resetIfClosed is called when the reader has sent some bytes in the other direction. As in Linux, a closed socket
+// resets the connection when they arrive, and discards the packets that still wait for the link.
+func (p *pipe) resetIfClosed(bytes int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.writerClosed || len(p.queue) == 0 || !p.resetAt.IsZero() {
+		return
+	}
+	if l, delay := p.n.link(p.to, p.from); !l.drops(bytes) {
+		p.resetAt = p.n.transmit([2]string{p.to, p.from}, l, min(bytes, packetBytes)).Add(delay)
+	}
 }
 
 // breakWrite makes further writes fail, without notifying the reader.
@@ -194,7 +216,11 @@ func (p *pipe) read(b []byte) (int, error) {
 			case len(p.queue) == 0:
 				return 0, io.EOF
 			case l.delaysPackets() && !p.queue[0].transmitted:
-				p.transmitLocked(l)
+				if expired(p.resetAt) {
+					p.readErr = syscall.ECONNRESET
+				} else {
+					p.transmitLocked(l)
+				}
 				continue
 			default:
 				return p.takeLocked(b), nil

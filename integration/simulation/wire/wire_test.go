@@ -194,6 +194,26 @@ func TestConnectionsShareANarrowLink(t *testing.T) {
 	})
 }
 
+func TestResponseToAClosedConnectionDiscardsItsBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New(1, Link{BytesPerSecond: packetBytes})
+		readBacklog := func(response string) ([]byte, error) {
+			near, far := pair(t, n)
+			send(t, near, strings.Repeat("abcde", packetBytes))
+			require.NoError(t, near.Close())
+			send(t, far, response)
+			return io.ReadAll(far)
+		}
+		got, err := readBacklog("")
+		require.NoError(t, err)
+		require.Len(t, got, 5*packetBytes)
+
+		got, err = readBacklog("ok")
+		require.ErrorIs(t, err, syscall.ECONNRESET)
+		require.Len(t, got, packetBytes, "one packet has left before the response arrives")
+	})
+}
+
 func TestSmallWritesShareAPacket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1, Link{BytesPerSecond: packetBytes, Uplink: true})
