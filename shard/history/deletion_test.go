@@ -295,6 +295,82 @@ func TestLostPageKeepsTheOtherEntriesOfItsObjectsSealed(t *testing.T) {
 	})
 }
 
+func TestManyLostPagesDoNotDelayOtherObjectsOfTheDeletion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		deleted, kept := c.createTopic("deleted", 2, nil), c.createTopic("kept", 40, nil)
+		blocked := c.uploadSealed(append(deleted[:1:1], kept...)...)
+		intact := c.uploadSealed(deleted[1], c.createTopic("kept-too", 1, nil)[0])
+		c.stop()
+		for _, id := range kept {
+			copies := page.Copies(c.partition(id).Segments[0].Object)
+			c.remove(copies[:]...)
+		}
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Minute})
+		c.deleteTopic("deleted")
+		for range 3 { // The rounds see the deletion, release it, and unseal its objects.
+			_, _ = keeper.Round(c.ctx())
+			c.run(time.Minute)
+		}
+		require.False(t, c.meta.View().ObjectHasSealed(intact[0]))
+		require.Equal(t, blocked[:4], slices.Collect(c.meta.View().SplitObjects()))
+	})
+}
+
+func TestObjectWithMorePagesThanARoundCanReadIsUnsealed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		objects := c.uploadSealed(append(c.createTopic("deleted", 1, nil), c.createTopic("kept", 60, nil)...)...)
+		c.stop()
+		c.hook.Store(new(func(op, name string) error {
+			if op == "GET" && fsm.IsPage(name) {
+				<-time.After(15 * time.Second) // A round gets through 33 pages.
+			}
+			return nil
+		}))
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Minute})
+		c.deleteTopic("deleted")
+		for range 8 {
+			_, err := keeper.Round(t.Context())
+			require.NoError(t, err)
+			c.run(time.Minute)
+		}
+		require.False(t, c.meta.View().ObjectHasSealed(objects[0]))
+	})
+}
+
+func TestPageThatIsLostDuringAPurgeStopsOnlyItsObjects(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		kept := c.createTopic("kept", 2, nil)
+		objects := c.uploadSealed(append(c.createTopic("deleted", 1, nil), kept...)...)
+		c.stop()
+		copies := page.Copies(c.partition(kept[0]).Segments[0].Object)
+		gets := 0
+		c.hook.Store(new(func(op, name string) error {
+			if op != "GET" || !slices.Contains(copies[:], name) {
+				return nil
+			}
+			if gets++; gets > 1 { // Only the first check finds the page.
+				return object.ErrNotFound
+			}
+			return nil
+		}))
+		c.maxInFlight = len(kept) // One object fills the budget.
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: 24 * time.Hour, ObjectGrace: time.Minute})
+		c.deleteTopic("deleted")
+		for range 4 {
+			_, _ = keeper.Round(t.Context())
+			c.run(time.Minute)
+		}
+		require.True(t, c.meta.View().ObjectHasSealed(objects[0]))
+		require.False(t, c.meta.View().ObjectHasSealed(objects[4]), "the first object of the next page must get the budget")
+	})
+}
+
 func TestSplitObjectThatCannotBeUnsealedIsOverdue(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -23,7 +23,8 @@ const (
 	parallelTasks = 16
 	// stepTime is the time after which a step starts no further task, so that the janitor's other steps get their turn.
 	stepTime = 20 * time.Second
-	// maxFailures ends a step, because the whole object store may be failing.
+	// maxFailures ends a step, because the whole object store may be failing. Lost pages do not count, because the
+	// store has responded, and any number of them must leave the other tasks unaffected.
 	maxFailures = 16
 	// maxRetryDelay limits the time for which a page or an object is left alone after a failure.
 	maxRetryDelay = 10 * time.Minute
@@ -54,9 +55,10 @@ type Keeper struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	deletions  map[int64]deletion // by their stored times
-	observedMs int64              // when deletions was updated
-	wasSplit   map[string]bool    // the objects that were split in the previous round
+	deletions   map[int64]deletion // by their stored times
+	observedMs  int64              // when deletions was updated
+	wasSplit    map[string]bool    // the objects that were split in the previous round
+	wasReadable map[string]bool    // splitSearch.readable of the previous round
 
 	mu       sync.Mutex
 	failures map[string]failure // by the name of a page or an object
@@ -128,7 +130,8 @@ func (k *Keeper) run(ctx context.Context, tasks []task) error {
 			if unreadable, ok := errors.AsType[*pageError](err); ok {
 				name = unreadable.name
 			}
-			if page.Damaged(err) && fsm.IsPage(name) && k.cfg.OnDamaged != nil {
+			lost := page.Damaged(err) && fsm.IsPage(name)
+			if lost && k.cfg.OnDamaged != nil {
 				k.cfg.OnDamaged(name)
 			}
 			k.mu.Lock()
@@ -139,7 +142,9 @@ func (k *Keeper) run(ctx context.Context, tasks []task) error {
 				}
 				return nil
 			}
-			failures++
+			if !lost {
+				failures++
+			}
 			k.metrics.errors.Inc()
 			k.delayLocked(name)
 			return err
@@ -165,6 +170,14 @@ func (k *Keeper) waits(name string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return time.Now().Before(k.failures[name].retryAt)
+}
+
+// failing reports whether the last attempt on a page has failed, even if the next one is due.
+func (k *Keeper) failing(name string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, ok := k.failures[name]
+	return ok
 }
 
 // unsealTask returns the task that unseals the wanted entries of a reference. why is a label of the metrics.

@@ -28,7 +28,7 @@ type splitSearch struct {
 	mu sync.Mutex // guards the fields below while tasks run
 	// footers holds the entries of each object's footer, or nil if the footer is corrupt or missing.
 	footers map[string][]*metav1.SegmentEntry
-	// readable holds the pages that the objects need, and whether each was read.
+	// readable tells whether the pages that the objects need can be read. It lacks those that the round has not reached.
 	readable map[string]bool
 }
 
@@ -37,6 +37,7 @@ type splitSearch struct {
 func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 	due := k.dueSplit(view)
 	if len(due) == 0 {
+		k.wasReadable = nil
 		return nil
 	}
 	s := &splitSearch{
@@ -44,6 +45,7 @@ func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 		footers: make(map[string][]*metav1.SegmentEntry), readable: make(map[string]bool),
 	}
 	err := cmp.Or(k.searchFooters(ctx, s, due), s.searchPages(ctx, k.Bucket))
+	k.wasReadable = s.readable
 	var tasks []task
 	for _, ref := range slices.SortedFunc(maps.Keys(s.wanted), func(a, b fsm.Reference) int {
 		return cmp.Or(cmp.Compare(a.PartitionID, b.PartitionID), cmp.Compare(a.BaseOffset, b.BaseOffset))
@@ -85,19 +87,33 @@ func (k *Keeper) searchFooters(ctx context.Context, s *splitSearch, due []string
 		err = cmp.Or(err, k.run(ctx, tasks))
 		err = cmp.Or(err, k.checkPages(ctx, s, batch))
 		for _, name := range batch {
-			ranges := s.sealedRanges(name)
-			if slices.ContainsFunc(ranges, func(r sealedRange) bool { return !s.readable[r.ref.Object] }) {
+			wanted, blocked := s.want(name)
+			if !wanted {
 				budget.refund(name)
-				k.delay(name)
 				delete(s.footers, name)
-				continue
 			}
-			for _, r := range ranges {
-				s.wanted[r.ref] = append(s.wanted[r.ref], r.offsets)
+			if blocked {
+				k.delay(name)
 			}
 		}
 	}
 	return err
+}
+
+// want adds the sealed entries of an object to s.wanted, if all their pages are known to be readable. blocked means that
+// one of them is known not to be.
+func (s *splitSearch) want(name string) (wanted, blocked bool) {
+	ranges, wanted := s.sealedRanges(name), true
+	for _, r := range ranges {
+		readable, checked := s.readable[r.ref.Object]
+		wanted, blocked = wanted && readable, blocked || checked && !readable
+	}
+	if wanted {
+		for _, r := range ranges {
+			s.wanted[r.ref] = append(s.wanted[r.ref], r.offsets)
+		}
+	}
+	return wanted, blocked
 }
 
 // interleaveDeletions orders objects so that their deletions take turns. A step ends after a few failures, and would
@@ -112,25 +128,34 @@ func interleaveDeletions(view *fsm.View, objects []string) {
 	slices.SortStableFunc(objects, func(a, b string) int { return cmp.Compare(turns[a], turns[b]) })
 }
 
-// checkPages adds the pages that some objects need to s.readable.
+// checkPages adds the pages that some objects need to s.readable. It trusts the previous round unless a page has
+// failed since, because one object can need more pages than a round can read.
 func (k *Keeper) checkPages(ctx context.Context, s *splitSearch, objects []string) error {
 	var tasks []task
+	queued := make(map[string]bool)
 	for _, name := range objects {
 		for _, r := range s.sealedRanges(name) {
-			if _, seen := s.readable[r.ref.Object]; seen {
-				continue
+			switch _, checked := s.readable[r.ref.Object]; {
+			case checked || queued[r.ref.Object]:
+			case k.waits(r.ref.Object):
+				s.readable[r.ref.Object] = false
+			case k.wasReadable[r.ref.Object] && !k.failing(r.ref.Object):
+				s.readable[r.ref.Object] = true
+			default:
+				queued[r.ref.Object] = true
+				tasks = append(tasks, task{r.ref.Object, func(ctx context.Context) error { return s.checkPage(ctx, k.Bucket, &r.ref) }})
 			}
-			s.readable[r.ref.Object] = false
-			tasks = append(tasks, task{r.ref.Object, func(ctx context.Context) error {
-				_, err := page.Read(ctx, k.Bucket, &r.ref)
-				s.mu.Lock()
-				defer s.mu.Unlock()
-				s.readable[r.ref.Object] = err == nil
-				return err
-			}})
 		}
 	}
 	return k.run(ctx, tasks)
+}
+
+func (s *splitSearch) checkPage(ctx context.Context, b object.Getter, ref *fsm.Reference) error {
+	_, err := page.Read(ctx, b, ref)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.readable[ref.Object] = err == nil
+	return err
 }
 
 // finishSplit handles the objects that are still split. If a page is in the way, the object waits like that page.
