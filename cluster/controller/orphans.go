@@ -24,8 +24,8 @@ const maxKept = 100_000
 // findings describes a scan.
 type findings struct {
 	listing *inventory.Listing
-	// audited is false if too many pages were unreadable to call the listing compared with them.
-	audited bool
+	// unread holds the pages with which the listing could not be compared.
+	unread inventory.Unread
 	// firstUnfinished is the oldest generation with an orphan that is too young, or could not be examined.
 	firstUnfinished uint32
 	// readErr is the first failure to read a page or to examine an orphan.
@@ -64,7 +64,7 @@ func (j *janitor) scan(
 	sealed := listing.Compare(ctx, j.cfg.Bucket, view)
 	j.charge(sealed.Requests, period)
 	j.reportMissing(before, view, listing, sealed)
-	found := &findings{listing: listing, audited: !sealed.GaveUp(), firstUnfinished: math.MaxUint32}
+	found := &findings{listing: listing, unread: sealed.Unread, firstUnfinished: math.MaxUint32}
 	orphans := make(map[string]object.Attributes)
 	for name, a := range listing.All() {
 		switch {

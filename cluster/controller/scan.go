@@ -53,9 +53,9 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 		return err
 	}
 	// Each command causes a backup, so an idle cluster records only some of its passes.
-	g := j.cfg.Metadata.View().Generations()
-	if found.listing.Complete() && found.audited && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() >= time.Hour {
-		if err := j.noteAudit(ctx, 0); err != nil {
+	g, complete := j.cfg.Metadata.View().Generations(), found.listing.Complete() && len(found.unread.Failed) == 0
+	if complete && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() >= time.Hour {
+		if err := j.noteAudit(ctx, 0, time.Now().UnixMilli()); err != nil {
 			return err
 		}
 	}
@@ -77,21 +77,27 @@ func (j *janitor) audit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !found.audited {
+	if found.unread.GaveUp() {
 		return found.readErr
 	}
-	next := found.listing.Last + 1
+	// A few unreadable pages must not stop the audit, but a pass that has skipped one is not recorded as a full pass.
+	j.auditSkipped = j.auditSkipped && g.AuditNext != 0 || len(found.unread.Failed) > 0
+	next, endMs := found.listing.Last+1, time.Now().UnixMilli()
 	if next > last {
 		next = 0
 	}
-	if err := j.noteAudit(ctx, next); err != nil {
+	if j.auditSkipped {
+		endMs = g.AuditedMs
+	}
+	if err := j.noteAudit(ctx, next, endMs); err != nil {
 		return err
 	}
 	return found.readErr
 }
 
-func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory) error {
-	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.NoteAudit{NextDirectory: uint32(next), TimeMs: time.Now().UnixMilli()}))
+// noteAudit records where the audit resumes. If that is the first directory, endMs is when the last full pass ended.
+func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory, endMs int64) error {
+	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.NoteAudit{NextDirectory: uint32(next), TimeMs: endMs}))
 	return err
 }
 

@@ -293,6 +293,40 @@ func TestUnreadablePagesStopNothingElse(t *testing.T) {
 	})
 }
 
+func TestAuditThatSkipsAPageIsNoFullPass(t *testing.T) {
+	t.Parallel()
+	for name, batchObjects := range map[string]int{"as a whole": 0, "in batches": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := startCluster(t)
+				id := c.createTopic("t", 1, nil)[0]
+				objects := c.uploadSealed(id)
+				c.stop()
+				copies := page.Copies(c.partition(id).Segments[0].Object)
+				c.hook.Store(new(func(op, name string) error {
+					if op == "GET" && slices.Contains(copies[:], name) {
+						return object.ErrDenied
+					}
+					return nil
+				}))
+				c.remove(objects[9])
+				c.do(&metav1.NoteAudit{TimeMs: 1})
+				c.batchObjects = batchObjects
+				c.start()
+				c.run(settleTime)
+				_, reported := c.missing.Load(objects[9])
+				require.True(t, reported, "the audit must get past the page")
+				require.EqualValues(t, 1, c.meta.View().Generations().AuditedMs)
+
+				c.hook.Store(nil)
+				c.run(settleTime)
+				require.Greater(t, c.meta.View().Generations().AuditedMs, int64(1))
+			})
+		})
+	}
+}
+
 func TestLostPageIsRebuiltFromFooters(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
