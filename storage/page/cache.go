@@ -41,18 +41,18 @@ type Cache struct {
 	inFlight map[string]*flight // by page name
 }
 
-// blockKey identifies a block of a page, or the page's directory.
+// blockKey identifies the block of a page with the offsets in [from, to). Without offsets, it identifies the page's
+// directory. A position would not identify a block, because a page that is rebuilt keeps its name but omits the entries
+// that are no longer referenced.
 type blockKey struct {
-	page  string
-	index int
+	page     string
+	from, to int64
 }
 
-const directory = -1
-
-// block holds either entries, or the end offsets of all blocks of a page.
+// block holds either entries, or a directory: the offsets at which the blocks of a page start, and the page's end.
 type block struct {
 	entries []fsm.PageEntry
-	ends    []int64
+	bounds  []int64
 }
 
 // flight is the download of a page.
@@ -103,7 +103,7 @@ func (c *Cache) Peek(p *fsm.Partition, offset int64) (*fsm.Segment, bool) {
 	if !ok || !s.Sealed() {
 		return s, ok
 	}
-	if entries := c.cached(s, offset); len(entries) > 0 && entries[0].BaseOffset <= offset {
+	if entries := c.cached(s, offset); len(entries) > 0 {
 		return &entries[0].Segment, true
 	}
 	c.start(p.ID, s.Object, offset)
@@ -191,9 +191,9 @@ func (c *Cache) load(ctx context.Context, partitionID uint64, ref *fsm.Segment, 
 
 // cached returns the entries of a reference from the one that holds offset to the end of its block, or none.
 func (c *Cache) cached(ref *fsm.Segment, offset int64) []fsm.PageEntry {
-	if d, ok := c.blocks.Get(blockKey{ref.Object, directory}); ok {
-		index, _ := slices.BinarySearch(d.ends, offset+1)
-		if b, ok := c.blocks.Get(blockKey{ref.Object, index}); ok {
+	d, _ := c.blocks.Get(blockKey{page: ref.Object})
+	if i, _ := slices.BinarySearch(d.bounds, offset+1); i > 0 && i < len(d.bounds) {
+		if b, ok := c.blocks.Get(blockKey{ref.Object, d.bounds[i-1], d.bounds[i]}); ok {
 			return between(b.entries, offset, ref.EndOffset)
 		}
 	}
@@ -201,23 +201,25 @@ func (c *Cache) cached(ref *fsm.Segment, offset int64) []fsm.PageEntry {
 	return between(c.addBlock(ref.Object, entries, offset), offset, ref.EndOffset)
 }
 
-// addBlock caches and returns the block of a page that holds offset.
+// addBlock caches and returns the block of a page that holds offset, if there is one.
 func (c *Cache) addBlock(name string, entries []fsm.PageEntry, offset int64) []fsm.PageEntry {
 	i := indexOf(entries, offset)
-	if i == len(entries) {
+	if i == len(entries) || entries[i].BaseOffset > offset {
 		return nil
 	}
-	if _, ok := c.blocks.Get(blockKey{name, directory}); !ok {
-		var d block
+	if _, ok := c.blocks.Get(blockKey{page: name}); !ok {
+		d := block{bounds: []int64{entries[0].BaseOffset}}
 		for chunk := range slices.Chunk(entries, blockEntries) {
-			d.ends = append(d.ends, chunk[len(chunk)-1].EndOffset)
+			d.bounds = append(d.bounds, chunk[len(chunk)-1].EndOffset)
 		}
-		c.blocks.Add(blockKey{name, directory}, d, overheadBytes+8*len(d.ends), blockCacheBytes)
+		c.blocks.Add(blockKey{page: name}, d, overheadBytes+8*len(d.bounds), blockCacheBytes)
 	}
-	key := blockKey{name, i / blockEntries}
+	first := i - i%blockEntries
+	entries = entries[first:min(first+blockEntries, len(entries))]
+	key := blockKey{name, entries[0].BaseOffset, entries[len(entries)-1].EndOffset}
 	b, ok := c.blocks.Get(key)
 	if !ok {
-		b.entries = slices.Clone(entries[key.index*blockEntries : min((key.index+1)*blockEntries, len(entries))])
+		b.entries = slices.Clone(entries)
 		c.blocks.Add(key, b, memoryOf(b.entries), blockCacheBytes)
 	}
 	return b.entries
@@ -268,6 +270,7 @@ func (c *Cache) run(f *flight, partitionID uint64, name string) {
 	defer c.mu.Unlock()
 	if f.err == nil {
 		c.pages.Add(name, f.entries, memoryOf(f.entries), pageCacheBytes)
+		c.blocks.Remove(blockKey{page: name}) // The page may have been rebuilt since the last download.
 		for _, offset := range f.offsets {
 			c.addBlock(name, f.entries, offset)
 		}

@@ -64,6 +64,40 @@ func TestCacheIgnoresEntriesOutsideTheReference(t *testing.T) {
 	require.Equal(t, plainPartition(4).Segments[1:3], scanAll(t, c, p, 0, nil))
 }
 
+// A rebuilt page lacks the entries that were trimmed, so the others are at new positions.
+func TestCacheFollowsARebuiltPage(t *testing.T) {
+	const trimmed = 30
+	c, store := pagetest.NewCache(t)
+	plain := plainPartition(300)
+	p := store.Seal(t, plain, 300, 300)
+	name := p.Segments[0].Object
+	_, err := c.Find(t.Context(), p, 0)
+	require.NoError(t, err)
+	c.EvictPage(name)
+
+	entries, err := page.Read(t.Context(), store, &fsm.Reference{Segment: p.Segments[0], PartitionID: p.ID})
+	require.NoError(t, err)
+	store.Lose(t, name)
+	_, err = page.Write(t.Context(), store, name, p.ID, entries[trimmed:])
+	require.NoError(t, err)
+	p.Segments[0] = fsm.NewReference(name, entries[trimmed:])
+
+	require.Equal(t, plain.Segments[trimmed:], scanAll(t, c, p, 0, nil))
+	c.EvictPage(name)
+	gets := store.Gets()
+	for i := trimmed; i < len(plain.Segments); i++ {
+		s, err := c.Find(t.Context(), p, plain.Segments[i].BaseOffset)
+		require.NoError(t, err)
+		require.Equal(t, plain.Segments[i], *s)
+	}
+	var ahead []fsm.Segment
+	for s := range c.Ahead(p, 0) {
+		ahead = append(ahead, *s)
+	}
+	require.Equal(t, plain.Segments[trimmed:], ahead)
+	require.LessOrEqual(t, store.Gets(), gets+1, "the blocks of the rebuilt page must be cached")
+}
+
 func TestAheadAndPeekDownloadInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, store := pagetest.NewCache(t)
