@@ -23,6 +23,9 @@ import (
 // requestTimeout limits one request to the object store.
 const requestTimeout = time.Minute
 
+// viewLifetime is how long a round uses one view of the manifest.
+const viewLifetime = time.Hour
+
 // errManifestMismatch means that an object lacks a segment that the manifest lists.
 var errManifestMismatch = errors.New("object does not match the manifest")
 
@@ -73,16 +76,36 @@ func manifestListings(view *fsm.View, want func(p *fsm.Partition, object string)
 
 // checkObjects checks the objects that the manifest lists in memory for the shards that this node leads. It goes by
 // name, so that a round can resume after a restart.
+//
+// A round can take weeks, and its view would keep all entries in memory that are sealed in the meantime. It therefore
+// changes to a current view from time to time, and leaves the sealed objects to the pass. It ignores later generations,
+// because it would never end in a cluster that writes faster than the scrubber reads.
 func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
-	view := s.cfg.Metadata.View()
+	newest := s.cfg.Metadata.View().Generations().Newest
+	for ctx.Err() == nil {
+		if s.checkView(ctx, func(p *fsm.Partition, name string) bool { return leads[p.Shard] && fsm.GenerationOf(name) <= newest }) {
+			s.setLastChecked("")
+			return
+		}
+	}
+}
+
+// checkView checks the wanted objects that the round has not reached yet, and reports whether it has finished. It stops
+// early if its view has become too old.
+func (s *Scrubber) checkView(ctx context.Context, want func(p *fsm.Partition, object string) bool) (finished bool) {
+	view, start := s.cfg.Metadata.View(), time.Now()
 	s.mu.Lock()
 	resumeAfter := s.lastChecked
 	s.mu.Unlock()
-	for name, l := range manifestListings(view, func(p *fsm.Partition, name string) bool { return leads[p.Shard] && name > resumeAfter }) {
+	for name, l := range manifestListings(view, func(p *fsm.Partition, name string) bool { return name > resumeAfter && want(p, name) }) {
+		// Without generations, nothing is sealed, and only the view keeps new objects out of the round.
+		if time.Since(start) >= viewLifetime && s.cfg.Metadata.View().Generations().Newest > 0 {
+			return false
+		}
 		err := s.checkObject(ctx, view, name, l.entries)
 		switch {
 		case ctx.Err() != nil:
-			return
+			return false
 		case err == nil:
 			s.clearObject(name)
 		case !isObjectCorruption(err):
@@ -93,7 +116,7 @@ func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
 		}
 		s.setLastChecked(name)
 	}
-	s.setLastChecked("")
+	return true
 }
 
 func (s *Scrubber) setLastChecked(name string) {

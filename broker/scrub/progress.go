@@ -46,13 +46,14 @@ func (s *Scrubber) Progress() Progress {
 	reached := make(map[uint32]int64)
 	for p, ref := range references(s.cfg.Metadata.View(), func(shard uint32) bool { return leads[shard] }, location{}) {
 		progress.TotalSegments += ref.Page.Segments
-		if current := passes[p.Shard]; current.Ended || current.Next.covers(p.ID, ref.BaseOffset) {
-			reached[p.Shard] += ref.Page.Segments
-		}
+		// A reference does not tell the offsets of its segments, so assume that they are spread evenly.
+		offsets := ref.EndOffset - ref.BaseOffset
+		passed := min(max(passes[p.Shard].reachedOffset(p.ID)-ref.BaseOffset, 0), offsets)
+		reached[p.Shard] += ref.Page.Segments * passed / offsets
 	}
 	var ends []time.Time
 	for shard := range leads {
-		// Segments may have been sealed behind the cursor, and checked ones may be gone.
+		// The pass may have skipped some of the segments that it has reached, and checked ones may be gone.
 		progress.CoveredSegments += min(passes[shard].Covered, reached[shard])
 		ends = append(ends, passes[shard].LastEnd)
 	}
@@ -60,6 +61,18 @@ func (s *Scrubber) Progress() Progress {
 		progress.LastPassEnd = slices.MinFunc(ends, time.Time.Compare)
 	}
 	return progress
+}
+
+// reachedOffset returns how far the pass has come in a partition. It has not checked what was sealed there afterward.
+func (p pass) reachedOffset(partitionID uint64) int64 {
+	if partitionID == p.Next.PartitionID {
+		return p.Next.Offset
+	}
+	i, ok := slices.BinarySearchFunc(p.Visited, partitionID, func(l location, id uint64) int { return cmp.Compare(l.PartitionID, id) })
+	if !ok {
+		return 0
+	}
+	return p.Visited[i].Offset
 }
 
 // covers reports whether a cursor at l has passed an offset of a partition.

@@ -24,6 +24,9 @@ const (
 type pass struct {
 	// Next is where the pass resumes.
 	Next location `json:"next"`
+	// Visited holds where the pass has left each earlier partition, in the order of their ids. Copies of a pass share
+	// it, so its elements never change.
+	Visited []location `json:"visited,omitempty"`
 	// EndGeneration is the first generation that was unswept when the pass reached the partition of Next. The pass leaves
 	// later segments to the next one, because it would never get past a partition that grows faster than it is read.
 	EndGeneration uint32 `json:"end_generation"`
@@ -102,6 +105,7 @@ func (s *Scrubber) advancePass(ctx context.Context, shard uint32, deadline time.
 	view := s.cfg.Metadata.View()
 	for p, ref := range references(view, func(number uint32) bool { return number == shard }, current.Next) {
 		if p.ID != current.Next.PartitionID {
+			current.Visited = append(current.Visited, current.Next)
 			current.Next, current.EndGeneration = location{PartitionID: p.ID}, view.Generations().FirstUnswept
 		}
 		if ref.Page.FirstGeneration >= current.EndGeneration {

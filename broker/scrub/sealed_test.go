@@ -113,6 +113,46 @@ func TestGrowingPartitionDoesNotHoldUpThePass(t *testing.T) {
 	})
 }
 
+// With a short retention, the segments that a pass has read are soon replaced by ones that it has not.
+func TestProgressCountsOnlyRetainedSegmentsThatWereRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 9)
+		c.seal(1, 0, 4)
+		c.seal(2, 0, 4)
+		c.scrubAll()
+		c.seal(1, 4, 8)
+		c.seal(2, 4, 8)
+		c.restart()
+		require.InDelta(t, 0.5, c.s.Progress().Ratio(), 0)
+		for id := range uint64(2) {
+			c.do(&metav1.TrimPartition{PartitionId: id + 1, LogStartOffset: 40, TimeMs: 1})
+		}
+		require.EqualValues(t, 8, c.s.Progress().TotalSegments)
+		require.Zero(t, c.s.Progress().CoveredSegments)
+	})
+}
+
+// After an upgrade, a round starts with the whole history in memory.
+func TestLongRoundLeavesNewlySealedAndLaterObjectsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSealedCluster(t, 5)
+		c.fail = func(string, string) error {
+			c.fail = nil
+			c.sealAll()
+			c.do(&metav1.OpenGeneration{Generation: 4})
+			c.upload("C/g4/0/new.seg", 50)
+			<-time.After(viewLifetime)
+			return nil
+		}
+		c.s.round(t.Context())
+		for _, name := range []string{c.objects[1], c.objects[3], "C/g4/0/new.seg"} {
+			require.Zero(t, c.requests["HEAD "+name], name)
+		}
+		require.Equal(t, 1, c.requests["HEAD "+c.objects[4]])
+		require.Empty(t, c.s.lastChecked, "the round must have ended")
+	})
+}
+
 func TestPassWaitsForStoreAndSkipsOnlyWhatKeepsFailing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newSealedCluster(t, 5)

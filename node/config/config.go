@@ -226,7 +226,7 @@ func (c *Config) settings() []setting {
 		{"mirror-memory", size(&c.MirrorMemory, 16*mib, 64*gib), "256MiB", "memory for the records that mirrors have fetched and not uploaded yet; a node without mirrors uses none"},
 
 		{"scrub-bytes-per-second", size(&c.ScrubBytesPerSecond, 0, tib), "8MiB", "rate at which the scrubber reads logs and objects to verify them; 0 disables scrubbing"},
-		{"scrub-interval", duration(&c.ScrubInterval, time.Second, 365*24*time.Hour), "7d", "time between the starts of two full scrubs"},
+		{"scrub-interval", duration(&c.ScrubInterval, time.Second, 365*24*time.Hour), "7d", "time between the starts of two scrub rounds, which omit sealed history"},
 
 		{"balance-interval", duration(&c.BalanceInterval, time.Second, 24*time.Hour), "5m", "time between two checks of the balancer; it acts on an imbalance after three checks, and leaves a moved partition in place for six"},
 
