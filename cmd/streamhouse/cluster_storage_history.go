@@ -112,7 +112,7 @@ func auditText(h *client.History, now time.Time) string {
 	case h.UnsweptGenerations > h.NewestGeneration:
 		return "no generation is swept yet"
 	case h.ListedWhole:
-		return "lists all objects at once; " + lastPassText(h.Audited, now)
+		return "lists the cluster as a whole; " + lastPassText(h.Audited, now)
 	case h.AuditRatio == 1:
 		return "between two passes; " + lastPassText(h.Audited, now)
 	default:
