@@ -83,8 +83,6 @@ func (h *Host) isBetter(nodeID string, handicap handicapFunc) bool {
 // yieldAll transfers the leaderships for which there is a better node, and returns false if a transfer failed.
 func (h *Host) yieldAll(ctx context.Context, retry bool) bool {
 	view, faults := h.cfg.Metadata.View(), h.ownFaults()
-	// A transfer needs the successor to catch up quickly, which these faults can prevent. A slow node tries it twice.
-	force := faults.DisruptsReplication() || retry && faults&fitness.Of(fitness.DiskSlow, fitness.CommitsSlow) != 0
 	var failed atomic.Bool
 	var wg sync.WaitGroup
 	start := func(r *replica.Replica, group transport.Group) {
@@ -94,7 +92,7 @@ func (h *Host) yieldAll(ctx context.Context, retry bool) bool {
 		}
 		wg.Go(func() {
 			log := h.log.With("group", group.String(), "to", to, "missing_listeners", view.MissingListeners(h.cfg.NodeID), "causes", faults.String())
-			if err := yield(ctx, r, to, force); err == nil {
+			if err := h.yield(ctx, r, to, retry); err == nil {
 				log.Info("gave up a leadership that another node can serve better")
 			} else if ctx.Err() == nil {
 				failed.Store(true)
@@ -110,11 +108,22 @@ func (h *Host) yieldAll(ctx context.Context, retry bool) bool {
 	return !failed.Load()
 }
 
-// yield transfers a leadership. If that fails and force is set, the leader steps down.
-func yield(ctx context.Context, r *replica.Replica, to string, force bool) error {
+// leadership is the part of replica.Replica that yield needs.
+type leadership interface {
+	IsLeader() bool
+	TransferTo(ctx context.Context, replicaID string) error
+	StepDown(ctx context.Context) error
+}
+
+// yield transfers a leadership. If that fails because of this node's faults, the leader steps down.
+func (h *Host) yield(ctx context.Context, r leadership, to string, retry bool) error {
 	transferCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	err := r.TransferTo(transferCtx, to)
+	// A transfer needs the successor to catch up quickly, which these faults can prevent. A slow node tries it twice. The
+	// faults must be current, because a node often finds the cause of its slow commits while the transfer fails.
+	faults := h.ownFaults()
+	force := faults.DisruptsReplication() || retry && faults&fitness.Of(fitness.DiskSlow, fitness.CommitsSlow) != 0
 	if err != nil && force && r.IsLeader() {
 		err = r.StepDown(ctx)
 	}

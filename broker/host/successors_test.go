@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -55,5 +56,39 @@ func TestOnlyAFailingLeaderYieldsToARelapsedNode(t *testing.T) {
 			_, yields := h.betterLeader(group, []string{"n1/r", "n2/r"})
 			require.Equal(t, want, yields, "%s, %s", cause, group)
 		}
+	}
+}
+
+// stuckLeader is a leader whose transfers time out.
+type stuckLeader struct {
+	onTransfer  func()
+	steppedDown bool
+}
+
+func (l *stuckLeader) IsLeader() bool { return !l.steppedDown }
+
+func (l *stuckLeader) TransferTo(context.Context, string) error {
+	l.onTransfer()
+	return context.DeadlineExceeded
+}
+
+func (l *stuckLeader) StepDown(context.Context) error {
+	l.steppedDown = true
+	return nil
+}
+
+func TestLeaderStepsDownForAFaultThatIsFoundDuringTheTransfer(t *testing.T) {
+	meta := brokertest.NewMetadata(t)
+	meta.FinishUpgrade(t)
+	var state fitness.State
+	h := New(Config{
+		NodeID: "n1", Metadata: meta, Alive: func(string) bool { return true }, Fitness: func(string) fitness.State { return state },
+	})
+	for cause, want := range map[fitness.Cause]bool{fitness.CommitsSlow: false, fitness.Network: true} {
+		state.Faults = fitness.Of(fitness.CommitsSlow)
+		l := &stuckLeader{onTransfer: func() { state.Faults = fitness.Of(cause) }}
+		err := h.yield(t.Context(), l, "n2/r", false)
+		require.Equal(t, want, l.steppedDown, cause)
+		require.Equal(t, want, err == nil, cause)
 	}
 }

@@ -164,7 +164,7 @@ func TestIdleLeaderStaysAndTransferIsNoLoss(t *testing.T) {
 // The others abstain here, so that only the former leader could win.
 func TestFormerLeaderAbstainsOnceItIsFoundUnfit(t *testing.T) {
 	t.Parallel()
-	for _, unfit := range []bool{true, false} {
+	for _, tc := range []struct{ unfit, transfers bool }{{true, false}, {false, false}, {true, true}, {false, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newStableGroup(1 << 20)
 			g.fitness, g.network = fitness.State{Known: true}, newProxyNetwork(t, g)
@@ -175,13 +175,16 @@ func TestFormerLeaderAbstainsOnceItIsFoundUnfit(t *testing.T) {
 				m.replica.abstainUntil.Store(new(time.Now().Add(time.Hour)))
 			}
 			g.network.isolate(old)
+			if tc.transfers {
+				old.replica.recordTransfer(raft.ServerID(without(members, old)[0].id))
+			}
 			require.Eventually(t, func() bool { return !old.replica.IsLeader() }, waitFor, 10*time.Millisecond)
-			if unfit {
+			if tc.unfit {
 				g.unfit.Store(old.node())
 			}
 			g.network.heal(old)
 			advanceClock((abstainTimeouts - 1) * g.heartbeat)
-			require.Equal(t, !unfit, old.replica.IsLeader())
+			require.Equal(t, !tc.unfit, old.replica.IsLeader())
 			apply(t, members, "b")
 		})
 	}

@@ -47,8 +47,8 @@ func (r *Replica) stateChanged(state raft.RaftState, term uint64) {
 	v := &r.vitals
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.led != 0 && state != raft.Shutdown && !r.transferredIn(v.led) {
-		v.sample.LostLeadership = true
+	if v.led != 0 && state != raft.Shutdown {
+		v.sample.LostLeadership = v.sample.LostLeadership || !r.transferredIn(v.led)
 		r.leadershipLost()
 	}
 	if v.led = 0; state == raft.Leader {
