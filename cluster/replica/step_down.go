@@ -66,10 +66,10 @@ func (r *Replica) yieldTo(ctx context.Context, s raft.Server) error {
 	return r.sendTimeoutNow(ctx, s, deliveryTimeouts*r.cfg.Timeouts.Election)
 }
 
-// leadershipLost is called when this replica no longer leads. After a brief outage, it would usually win the election, and
-// lose it again with the next outage. It therefore abstains if its node has already had a fault, or as soon as it is found to
-// have one, provided that the others have a quorum. A transfer is no exception, because a sick leader often loses its lease
-// while it attempts one.
+// leadershipLost is called when this replica no longer leads. After a brief outage, it would usually win the election,
+// and lose it again with the next outage. It therefore abstains if its node has already had a fault, or as soon as it
+// is found to have one, provided that the others have a quorum. A transfer is no exception, because a sick leader often
+// loses its lease while it attempts one.
 func (r *Replica) leadershipLost() {
 	others, err := r.otherVoters()
 	if err != nil {

@@ -128,8 +128,8 @@ func interleaveDeletions(view *fsm.View, objects []string) {
 	slices.SortStableFunc(objects, func(a, b string) int { return cmp.Compare(turns[a], turns[b]) })
 }
 
-// checkPages adds the pages that some objects need to s.readable. It trusts the previous round unless a page has
-// failed since, because one object can need more pages than a round can read.
+// checkPages adds the pages that some objects need to s.readable. It trusts the previous round unless a page has failed
+// since, because one object can need more pages than a round can read.
 func (k *Keeper) checkPages(ctx context.Context, s *splitSearch, objects []string) error {
 	var tasks []task
 	queued := make(map[string]bool)
