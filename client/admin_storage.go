@@ -52,7 +52,7 @@ type History struct {
 	// AuditRatio is the share of the swept generations that the audit's current pass has covered. It is 1 between two
 	// passes, and 0 before the first.
 	AuditRatio float64
-	// Audited is when the audit last finished a pass, or the zero time if it never has.
+	// Audited is when the audit last finished a pass that could read every page, or the zero time if it never has.
 	Audited time.Time
 	// ListedWhole is true if the cluster is so small that each pass of the audit is a single listing.
 	ListedWhole bool

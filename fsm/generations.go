@@ -29,10 +29,13 @@ type Generations struct {
 	OpenedMs int64
 	// FirstUnswept is the oldest generation that is not swept.
 	FirstUnswept uint32
-	// AuditNext is the directory at which the audit resumes; see package inventory. AuditedMs is when it last finished a
-	// pass, or 0.
-	AuditNext uint32
-	AuditedMs int64
+	// AuditNext is the directory at which the audit resumes; see package inventory. AuditSkipped is set if its current
+	// pass has skipped a page.
+	AuditNext    uint32
+	AuditSkipped bool
+	// AuditEndedMs is when the audit last finished a pass, and AuditedMs when it last finished one that skipped nothing.
+	// They are 0 until then.
+	AuditEndedMs, AuditedMs int64
 }
 
 // FirstOpen returns the oldest generation that accepts new objects.
@@ -107,8 +110,13 @@ func (m *mutation) sweepGenerations(c *metav1.SweepGenerations) *Rejection {
 }
 
 func (m *mutation) noteAudit(c *metav1.NoteAudit) *Rejection {
-	if m.generations.AuditNext = c.GetNextDirectory(); c.GetNextDirectory() == 0 {
-		m.generations.AuditedMs = c.GetTimeMs()
+	g, ended := &m.generations, c.GetNextDirectory() == 0
+	g.AuditNext, g.AuditSkipped = c.GetNextDirectory(), c.GetSkipped() && !ended
+	if ended {
+		g.AuditEndedMs = c.GetTimeMs()
+	}
+	if ended && !c.GetSkipped() {
+		g.AuditedMs = c.GetTimeMs()
 	}
 	return nil
 }
@@ -128,13 +136,14 @@ func (g Generations) proto() *metav1.Generations {
 		return nil
 	}
 	return &metav1.Generations{
-		Newest: g.Newest, OpenedMs: g.OpenedMs, FirstUnswept: g.FirstUnswept, AuditNext: g.AuditNext, AuditedMs: g.AuditedMs,
+		Newest: g.Newest, OpenedMs: g.OpenedMs, FirstUnswept: g.FirstUnswept,
+		AuditNext: g.AuditNext, AuditSkipped: g.AuditSkipped, AuditEndedMs: g.AuditEndedMs, AuditedMs: g.AuditedMs,
 	}
 }
 
 func newGenerations(g *metav1.Generations) Generations {
 	return Generations{
 		Newest: g.GetNewest(), OpenedMs: g.GetOpenedMs(), FirstUnswept: g.GetFirstUnswept(),
-		AuditNext: g.GetAuditNext(), AuditedMs: g.GetAuditedMs(),
+		AuditNext: g.GetAuditNext(), AuditSkipped: g.GetAuditSkipped(), AuditEndedMs: g.GetAuditEndedMs(), AuditedMs: g.GetAuditedMs(),
 	}
 }

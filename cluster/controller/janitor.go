@@ -42,7 +42,6 @@ type janitor struct {
 	// kept holds the orphans that the last scan of their directory has kept.
 	kept                 map[string]bool
 	auditNotBefore       time.Time // see charge
-	auditSkipped         bool      // the audit's current pass has failed to download a page
 	wholeNotBefore       time.Time // set if the bucket had too many objects to be listed as a whole
 	lastListedAt         time.Time
 	lastRoundAt          time.Time // when the last round ended

@@ -53,9 +53,9 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 		return err
 	}
 	// Each command causes a backup, so an idle cluster records only some of its passes.
-	g, complete := j.cfg.Metadata.View().Generations(), found.listing.Complete() && len(found.unread.Failed) == 0
-	if complete && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() >= time.Hour {
-		if err := j.noteAudit(ctx, 0, time.Now().UnixMilli()); err != nil {
+	g := j.cfg.Metadata.View().Generations()
+	if found.listing.Complete() && !found.unread.GaveUp() && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditEndedMs)).Abs() >= time.Hour {
+		if err := j.noteAudit(ctx, 0, found.unread.Any()); err != nil {
 			return err
 		}
 	}
@@ -66,7 +66,7 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 func (j *janitor) audit(ctx context.Context) error {
 	now, before := time.Now(), j.cfg.Metadata.View()
 	g := before.Generations()
-	resting := g.AuditNext == 0 && now.Sub(time.UnixMilli(g.AuditedMs)).Abs() < minAuditPass*j.cfg.GenerationInterval
+	resting := g.AuditNext == 0 && now.Sub(time.UnixMilli(g.AuditEndedMs)).Abs() < minAuditPass*j.cfg.GenerationInterval
 	if g.FirstUnswept == 0 || resting || j.listsWhole(before) || now.Before(j.auditNotBefore) {
 		return nil
 	}
@@ -80,24 +80,20 @@ func (j *janitor) audit(ctx context.Context) error {
 	if found.unread.GaveUp() {
 		return found.readErr
 	}
-	// A few unreadable pages must not stop the audit, but a pass that has skipped one is not recorded as a full pass.
-	j.auditSkipped = j.auditSkipped && g.AuditNext != 0 || len(found.unread.Failed) > 0
-	next, endMs := found.listing.Last+1, time.Now().UnixMilli()
+	next := found.listing.Last + 1
 	if next > last {
 		next = 0
 	}
-	if j.auditSkipped {
-		endMs = g.AuditedMs
-	}
-	if err := j.noteAudit(ctx, next, endMs); err != nil {
+	// A few unreadable pages must not stop the audit, but the pass then does not count as a full one.
+	if err := j.noteAudit(ctx, next, g.AuditSkipped || found.unread.Any()); err != nil {
 		return err
 	}
 	return found.readErr
 }
 
-// noteAudit records where the audit resumes. If that is the first directory, endMs is when the last full pass ended.
-func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory, endMs int64) error {
-	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.NoteAudit{NextDirectory: uint32(next), TimeMs: endMs}))
+func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory, skipped bool) error {
+	note := &metav1.NoteAudit{NextDirectory: uint32(next), TimeMs: time.Now().UnixMilli(), Skipped: skipped}
+	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(note))
 	return err
 }
 

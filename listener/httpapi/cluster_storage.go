@@ -33,7 +33,7 @@ type HistoryStatus struct {
 	NewestGeneration   uint32                 `json:"newest_generation" doc:"The generation of new objects, or 0 below feature level 19."`
 	UnsweptGenerations uint32                 `json:"unswept_generations" doc:"The number of generations that are not swept, or 0 below feature level 19."`
 	AuditRatio         float64                `json:"audit_ratio" doc:"The share of the swept generations that the audit's current pass has covered. It is 1 between two passes, and 0 before the first."`
-	AuditedMs          int64                  `json:"audited_ms,omitzero" doc:"When the audit last finished a pass."`
+	AuditedMs          int64                  `json:"audited_ms,omitzero" doc:"When the audit last finished a pass that could read every page."`
 	ListedWhole        bool                   `json:"listed_whole" doc:"True if the cluster is so small that each pass of the audit is a single listing."`
 	ScrubbedSegments   *int64                 `json:"scrubbed_segments,omitzero" doc:"The sealed segments that the scrubbers' current passes have checked. It is absent if a leader of sealed segments did not report."`
 	ScrubbedMs         int64                  `json:"scrubbed_ms,omitzero" doc:"The earliest end of those leaders' last full passes. It is absent if one of them has finished no pass, or did not report."`

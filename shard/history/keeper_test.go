@@ -318,13 +318,34 @@ func TestAuditThatSkipsAPageIsNoFullPass(t *testing.T) {
 				_, reported := c.missing.Load(objects[9])
 				require.True(t, reported, "the audit must get past the page")
 				require.EqualValues(t, 1, c.meta.View().Generations().AuditedMs)
+				require.Greater(t, c.meta.View().Generations().AuditEndedMs, int64(1), "the next pass must wait for its turn")
 
 				c.hook.Store(nil)
+				c.do(&metav1.NoteAudit{TimeMs: 1}) // The next pass is due.
 				c.run(settleTime)
 				require.Greater(t, c.meta.View().Generations().AuditedMs, int64(1))
 			})
 		})
 	}
+}
+
+func TestNewLeaderKnowsThatTheAuditHasSkippedAPage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		c.uploadSealed(c.createTopic("t", 1, nil)[0])
+		c.stop()
+		c.do(&metav1.NoteAudit{TimeMs: 1})
+		c.do(&metav1.NoteAudit{NextDirectory: 1, Skipped: true})
+		c.meta, c.batchObjects = &metadata{t: t, state: restored(t, c.meta.View())}, 2
+		c.start()
+		c.run(settleTime / 2)
+		g := c.meta.View().Generations()
+		require.Greater(t, g.AuditEndedMs, int64(1))
+		require.EqualValues(t, 1, g.AuditedMs)
+		c.run(settleTime)
+		require.Greater(t, c.meta.View().Generations().AuditedMs, g.AuditEndedMs)
+	})
 }
 
 func TestLostPageIsRebuiltFromFooters(t *testing.T) {

@@ -17,7 +17,7 @@ type Summary struct {
 	// NewestGeneration and UnsweptGenerations are 0 below fsm.FeatureLevelHistory.
 	NewestGeneration, UnsweptGenerations uint32
 	// AuditRatio is the share of the swept generations that the audit's current pass has covered. It is 1 between two
-	// passes, and 0 before the first. AuditedMs is when the last pass ended, or 0.
+	// passes, and 0 before the first. AuditedMs is when the last full pass ended, or 0.
 	AuditRatio float64
 	AuditedMs  int64
 	// Compacted lists the compacted topics that have sealed segments, sorted by name.
@@ -43,7 +43,7 @@ func Summarize(view *fsm.View) *Summary {
 	if g.Newest > 0 {
 		s.UnsweptGenerations = g.Newest - g.FirstUnswept + 1
 	}
-	if s.AuditRatio = inventory.AuditProgress(g); g.AuditNext == 0 && g.AuditedMs != 0 {
+	if s.AuditRatio = inventory.AuditProgress(g); g.AuditNext == 0 && g.AuditEndedMs != 0 {
 		s.AuditRatio = 1
 	}
 	for t := range view.Topics() {

@@ -36,7 +36,7 @@ var (
 	auditRatioDesc = prometheus.NewDesc("streamhouse_history_audit_progress_ratio",
 		"Fraction of the swept generations that the audit's current pass has covered. It is 1 between two passes, and 0 before the first.", nil, nil)
 	auditedDesc = prometheus.NewDesc("streamhouse_history_audit_timestamp_seconds",
-		"Time at which the audit last finished a pass, in seconds since the Unix epoch, or 0 if it never has.", nil, nil)
+		"Time at which the audit last finished a pass that could read every page, in seconds since the Unix epoch, or 0 if it never has.", nil, nil)
 	blockedDesc = prometheus.NewDesc("streamhouse_compaction_blocked_segments",
 		"Number of segments of a topic that is not compacted because it has too many to unseal.", []string{"topic"}, nil)
 )

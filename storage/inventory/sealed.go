@@ -30,6 +30,9 @@ type Unread struct {
 	Err error
 }
 
+// Any reports whether a page could not be read.
+func (u *Unread) Any() bool { return len(u.Lost)+len(u.Failed) > 0 }
+
 // GaveUp reports whether so many downloads have failed that the other pages were not even tried.
 func (u *Unread) GaveUp() bool { return len(u.Failed) > maxFailures }
 

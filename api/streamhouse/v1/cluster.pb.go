@@ -1743,7 +1743,7 @@ type HistoryStatus struct {
 	// The share of the swept generations that the audit's current pass has covered, from 0 to 1. It is 1 between two passes,
 	// and 0 before the first.
 	AuditRatio float64 `protobuf:"fixed64,10,opt,name=audit_ratio,json=auditRatio,proto3" json:"audit_ratio,omitempty"`
-	// When the audit last finished a pass, or 0 if it never has.
+	// When the audit last finished a pass that could read every page, or 0 if it never has.
 	AuditedMs int64 `protobuf:"varint,11,opt,name=audited_ms,json=auditedMs,proto3" json:"audited_ms,omitempty"`
 	// True if the cluster is so small that each pass of the audit is a single listing.
 	ListedWhole bool `protobuf:"varint,12,opt,name=listed_whole,json=listedWhole,proto3" json:"listed_whole,omitempty"`

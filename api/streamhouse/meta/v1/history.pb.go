@@ -127,6 +127,8 @@ type NoteAudit struct {
 	// The directory with which the audit continues, or 0 if it has finished a pass.
 	NextDirectory uint32 `protobuf:"varint,1,opt,name=next_directory,json=nextDirectory,proto3" json:"next_directory,omitempty"`
 	TimeMs        int64  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Whether the pass has skipped a page that it could not read.
+	Skipped       bool `protobuf:"varint,3,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -173,6 +175,13 @@ func (x *NoteAudit) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *NoteAudit) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
 }
 
 // SealSegments replaces a run of a partition's segments and page references with one reference to a new page.
@@ -530,10 +539,11 @@ const file_streamhouse_meta_v1_history_proto_rawDesc = "" +
 	"generation\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"$\n" +
 	"\x10SweepGenerations\x12\x10\n" +
-	"\x03end\x18\x01 \x01(\rR\x03end\"K\n" +
+	"\x03end\x18\x01 \x01(\rR\x03end\"e\n" +
 	"\tNoteAudit\x12%\n" +
 	"\x0enext_directory\x18\x01 \x01(\rR\rnextDirectory\x12\x17\n" +
-	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"\xdd\x01\n" +
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x18\n" +
+	"\askipped\x18\x03 \x01(\bR\askipped\"\xdd\x01\n" +
 	"\fSealSegments\x12\x12\n" +
 	"\x04page\x18\x01 \x01(\tR\x04page\x12\x1d\n" +
 	"\n" +

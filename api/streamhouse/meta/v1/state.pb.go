@@ -686,8 +686,12 @@ type Generations struct {
 	FirstUnswept uint32 `protobuf:"varint,3,opt,name=first_unswept,json=firstUnswept,proto3" json:"first_unswept,omitempty"`
 	// The directory with which the audit continues.
 	AuditNext uint32 `protobuf:"varint,4,opt,name=audit_next,json=auditNext,proto3" json:"audit_next,omitempty"`
-	// When the audit last finished a pass, or 0.
-	AuditedMs     int64 `protobuf:"varint,5,opt,name=audited_ms,json=auditedMs,proto3" json:"audited_ms,omitempty"`
+	// When the audit last finished a pass that skipped no page, or 0.
+	AuditedMs int64 `protobuf:"varint,5,opt,name=audited_ms,json=auditedMs,proto3" json:"audited_ms,omitempty"`
+	// When the audit last finished any pass, or 0.
+	AuditEndedMs int64 `protobuf:"varint,6,opt,name=audit_ended_ms,json=auditEndedMs,proto3" json:"audit_ended_ms,omitempty"`
+	// Whether the current pass has skipped a page.
+	AuditSkipped  bool `protobuf:"varint,7,opt,name=audit_skipped,json=auditSkipped,proto3" json:"audit_skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -755,6 +759,20 @@ func (x *Generations) GetAuditedMs() int64 {
 		return x.AuditedMs
 	}
 	return 0
+}
+
+func (x *Generations) GetAuditEndedMs() int64 {
+	if x != nil {
+		return x.AuditEndedMs
+	}
+	return 0
+}
+
+func (x *Generations) GetAuditSkipped() bool {
+	if x != nil {
+		return x.AuditSkipped
+	}
+	return false
 }
 
 // SnapshotItem is one of the messages that follow the header.
@@ -2437,7 +2455,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x12floors_since_index\x18\x16 \x01(\x04R\x10floorsSinceIndex\x12\x1f\n" +
 	"\vepoch_floor\x18\x17 \x01(\x05R\n" +
 	"epochFloor\x12B\n" +
-	"\vgenerations\x18\x18 \x01(\v2 .streamhouse.meta.v1.GenerationsR\vgenerations\"\xa5\x01\n" +
+	"\vgenerations\x18\x18 \x01(\v2 .streamhouse.meta.v1.GenerationsR\vgenerations\"\xf0\x01\n" +
 	"\vGenerations\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\rR\x06newest\x12\x1b\n" +
 	"\topened_ms\x18\x02 \x01(\x03R\bopenedMs\x12#\n" +
@@ -2445,7 +2463,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"audit_next\x18\x04 \x01(\rR\tauditNext\x12\x1d\n" +
 	"\n" +
-	"audited_ms\x18\x05 \x01(\x03R\tauditedMs\"\xa1\b\n" +
+	"audited_ms\x18\x05 \x01(\x03R\tauditedMs\x12$\n" +
+	"\x0eaudit_ended_ms\x18\x06 \x01(\x03R\fauditEndedMs\x12#\n" +
+	"\raudit_skipped\x18\a \x01(\bR\fauditSkipped\"\xa1\b\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
