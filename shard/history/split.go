@@ -100,8 +100,8 @@ func (k *Keeper) searchFooters(ctx context.Context, s *splitSearch, due []string
 	return err
 }
 
-// want adds the sealed entries of an object to s.wanted, if all their pages are known to be readable. blocked means that
-// one of them is known not to be.
+// want adds the sealed entries of an object to s.wanted, if all their pages are known to be readable. blocked means
+// that one of them is known not to be.
 func (s *splitSearch) want(name string) (wanted, blocked bool) {
 	ranges, wanted := s.sealedRanges(name), true
 	for _, r := range ranges {
