@@ -57,6 +57,8 @@ func (h *Host) reconcileShard(ctx context.Context, view *fsm.View, sh *fsm.Shard
 		return h.closeToReopen(ctx, sh.Number, running)
 	case running != nil && assigned != nil && running.replicaID == assigned.GetReplicaId():
 		return nil
+	case running != nil && assigned.GetState() == metav1.ReplicaState_REPLICA_STATE_STARTED:
+		return h.stopSuperseded(sh.Number, running)
 	case running != nil:
 		return h.retire(ctx, sh, running)
 	case assigned != nil:
@@ -198,6 +200,14 @@ func (h *Host) discardLost(ctx context.Context, sh *fsm.Shard, r *metav1.Replica
 		Message: fmt.Sprintf("Node %s discarded its missing or corrupt replica of %s, which is rebuilt from the other replicas.", h.cfg.NodeID, events.ShardList),
 	})
 	return replica.Discard(dir)
+}
+
+// stopSuperseded stops a replica whose successor on this node has already been started, and leaves its files to
+// discardLeftovers. A restarted node replays old metadata, and so can start a replica that was removed long ago. It must
+// not wait for a leader to confirm the removal, because electing one may need the successor's vote.
+func (h *Host) stopSuperseded(number uint32, running *runningReplica) error {
+	h.log.Info("stopping a replica that a later one has replaced", "shard", number, "replica", running.replicaID)
+	return h.stop(number, running)
 }
 
 // retire stops and discards a replica that the metadata no longer lists. It waits until the Raft group has removed the
