@@ -203,8 +203,8 @@ func (h *Host) discardLost(ctx context.Context, sh *fsm.Shard, r *metav1.Replica
 }
 
 // stopSuperseded stops a replica whose successor on this node has already been started, and leaves its files to
-// discardLeftovers. A restarted node replays old metadata, and so can start a replica that was removed long ago. It must
-// not wait for a leader to confirm the removal, because electing one may need the successor's vote.
+// discardLeftovers. A restarted node replays old metadata, and so can start a replica that was removed long ago. It
+// must not wait for a leader to confirm the removal, because electing one may need the successor's vote.
 func (h *Host) stopSuperseded(number uint32, running *runningReplica) error {
 	h.log.Info("stopping a replica that a later one has replaced", "shard", number, "replica", running.replicaID)
 	return h.stop(number, running)

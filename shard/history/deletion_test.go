@@ -13,6 +13,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -326,7 +327,7 @@ func TestObjectWithMorePagesThanARoundCanReadIsUnsealed(t *testing.T) {
 		c.stop()
 		c.hook.Store(new(func(op, name string) error {
 			if op == "GET" && fsm.IsPage(name) {
-				<-time.After(15 * time.Second) // A round gets through 33 pages.
+				return pause.For(t.Context(), 15*time.Second) // A round gets through 33 pages.
 			}
 			return nil
 		}))
