@@ -24,6 +24,11 @@ func (s *Shard) buildObject(
 		hasSegments = true
 		sp := upload.Describe(view, p)
 		sp.Merge, sp.Transactions, sp.UncommittedOffsets = mergeOf(p, runs[pid]), transactions(p), uncommitted[pid]
+		if run := runs[pid]; len(run) > 0 && p.LogStart > p.UploadedEnd {
+			// Records were deleted before their upload, so the manifest skips them. If the metadata backup has missed the
+			// deletion, only this footer can tell a recovery that they are not lost.
+			sp.Merge.LogStart = min(p.LogStart, run[0].base)
+		}
 		w.Begin(sp)
 		for _, m := range runs[pid] {
 			w.Append(m.data, m.base)

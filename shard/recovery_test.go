@@ -207,6 +207,34 @@ func TestObjectFooterHasRecoveryID(t *testing.T) {
 	})
 }
 
+// Records are deleted twice before their upload, and the backup has only the first deletion. One upload has all of
+// them, but neither the manifest nor a recovery accepts it, because it starts below the log start offset.
+func TestRecoveryKnowsOfRecordsDeletedBeforeTheirUpload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		n.write(1, 1, "uploaded", true)
+		n.write(1, 1, "deleted", false)
+		n.metadata.do(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 2}))
+		backup := n.metadata.View()
+		n.write(1, 5, "deleted after the backup", false)
+		n.metadata.do(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 7}))
+		n.write(1, 3, "retained", true)
+
+		r := &fsm.Recovery{ID: "01R", Base: backup, ClusterID: "C1", ClusterName: "c", Shards: 1}
+		for _, name := range n.objects() {
+			attrs, err := n.bucket.Head(t.Context(), name)
+			require.NoError(t, err)
+			footer, err := segment.ReadFooter(t.Context(), object.RangeReader{Getter: n.bucket}, name, attrs.SizeBytes)
+			require.NoError(t, err)
+			r.Objects = append(r.Objects, fsm.FoundObject{Name: name, SizeBytes: attrs.SizeBytes, Footer: footer})
+		}
+		_, report, err := fsm.Recover(r)
+		require.NoError(t, err)
+		require.Equal(t, []fsm.RecoveredPartition{{ID: 1, LogStart: 7, End: 10, Records: 3}}, report.Topics[0].Partitions)
+	})
+}
+
 // An offset that was committed during an object store outage ends up in the newest backup, even after a restart from a
 // snapshot.
 func TestOffsetBackupCatchesUpAfterOutage(t *testing.T) {

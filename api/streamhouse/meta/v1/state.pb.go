@@ -2284,9 +2284,9 @@ type FooterSegment struct {
 	Records   int64                  `protobuf:"varint,5,opt,name=records,proto3" json:"records,omitempty"`
 	// The CRC32C of the segment's bytes.
 	Crc32C uint32 `protobuf:"varint,6,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
-	// The next two fields are set only for a segment that a merge wrote. They describe the partition in the version of
-	// the metadata from which the merge took its sources: the log start offset, and when the last compaction pass had
-	// finished.
+	// For a segment that a merge wrote, the next two fields describe the partition in the version of the metadata from
+	// which the merge took its sources: the log start offset, and when the last compaction pass had finished. An upload
+	// may have a log start offset too, if it follows offsets that were deleted.
 	LogStartOffset int64 `protobuf:"varint,7,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	CompactedMs    int64 `protobuf:"varint,8,opt,name=compacted_ms,json=compactedMs,proto3" json:"compacted_ms,omitempty"`
 	// The number of offsets directly before the segment whose uploads were still in flight when a shard started this one.
