@@ -34,14 +34,21 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	listed := rb.listedCandidates(p)
 	usable, corrupt := adoptRepairs(listed, found, rb.base.recoveryID)
 	all := slices.DeleteFunc(slices.Concat(listed, usable, corrupt), func(s *candidate) bool { return s.Sealed() })
-	usable = rb.dropStranded(p, dropLostRaces(usable, p.NextBase()))
+	usable = dropLostRaces(usable, p.NextBase())
+	// Even a stranded upload proves a deletion. The offset may be inside an upload, so it must not affect dropStranded.
+	var deletedTo int64
+	for _, s := range usable {
+		deletedTo = max(deletedTo, s.logStart)
+	}
+	usable = rb.dropStranded(p, usable)
 
 	if _, known := rb.base.Partition(p.ID); !known && len(usable) > 0 {
 		// There is no way to tell whether earlier records were lost or deleted by retention.
 		p.LogStart = slices.MinFunc(usable, func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }).BaseOffset
 	}
+	p.LogStart = max(p.LogStart, deletedTo)
 	for _, s := range usable {
-		p.LogStart, p.UploadedEnd = max(p.LogStart, s.logStart), max(p.UploadedEnd, s.EndOffset)
+		p.UploadedEnd = max(p.UploadedEnd, s.EndOffset)
 	}
 	usable, stale := followCompaction(p, listed, usable)
 	chosen := cover(p.LogStart, p.UploadedEnd, slices.Concat(listed, usable))
@@ -118,6 +125,11 @@ func dropSuperseded(found []*candidate, epochs []string, onDropped func(*candida
 				onDropped(s)
 			} else {
 				s.doubtful = s.EndOffset > earliest
+				if s.doubtful && !s.Merged() && !s.mirrored {
+					// The next epoch may have missed this deletion, and given the offsets to other records. That cannot
+					// happen to offsets that a merge has read from the manifest, or that a mirror's source has assigned.
+					s.logStart = 0
+				}
 				kept = append(kept, s)
 			}
 		}

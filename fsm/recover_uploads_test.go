@@ -67,6 +67,54 @@ func TestRecoveryOfParallelUploads(t *testing.T) {
 	}
 }
 
+// The offsets below 10 were deleted after the backup, and before they were uploaded.
+func TestRecoveryOfUploadsAfterADeletion(t *testing.T) {
+	for name, tt := range map[string]struct{ committed, base, end, records int64 }{
+		"the deletion ended at the upload": {committed: 0, base: 10, end: 20, records: 10},
+		"the upload is stranded":           {committed: 10, base: 20, end: 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newLostCluster(t)
+			p.create("orders", 1)
+			p.putAhead("a", tt.committed, tt.base, tt.base+10)
+			p.objects[0].Footer.Segments[0].LogStartOffset = 10
+			_, report := p.runRecovery(p.state.View())
+			require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 10, End: tt.end, Records: tt.records}}, report.Topics[0].Partitions)
+		})
+	}
+}
+
+// A second deletion may have let the manifest accept the later upload.
+func TestRecoveryKeepsTheUploadAfterAPartlyDeletedOne(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	p.putAhead("a", 0, 0, 10)
+	p.putAhead("b", 0, 10, 20)
+	p.objects[1].Footer.Segments[0].LogStartOffset = 5
+	_, report := p.runRecovery(p.state.View())
+	require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 5, End: 20, Records: 15}}, report.Topics[0].Partitions)
+}
+
+// A recovery misses a deletion and reuses its offsets. The upload that proves the deletion arrives too late for it, but
+// the next recovery finds that upload, and must not apply the deletion to the new records.
+func TestRecoveryIgnoresADeletionOfReusedOffsets(t *testing.T) {
+	c := newModelCluster(t)
+	c.upload(c.produce(plainID, 1, 2))
+	base := c.backUp()
+	late := c.segment(c.partition(plainID), 4, 5, []modelRecord{{offset: 4}})
+	late.footer.LogStartOffset = 4
+	name, _ := c.put(late)
+	inFlight := c.bucket[name]
+	delete(c.bucket, name)
+	c.recoverFrom(base)
+	c.bucket[name] = inFlight
+
+	c.upload(c.produce(plainID, 3, 4, 5, 6))
+	c.merge(plainID, 0, 2)
+	c.cleanUp(nil)
+	c.recoverFrom(base)
+}
+
 // The bucket looks the same as if the first upload had never arrived, so the recovery can only warn.
 func TestRecoveryWarnsThatAStrandedUploadMayBeDurable(t *testing.T) {
 	p := newLostCluster(t)

@@ -26,7 +26,8 @@ func (s *Shard) buildObject(
 		sp.Merge, sp.Transactions, sp.UncommittedOffsets = mergeOf(p, runs[pid]), transactions(p), uncommitted[pid]
 		if run := runs[pid]; len(run) > 0 && p.LogStart > p.UploadedEnd {
 			// Records were deleted before their upload, so the manifest skips them. If the metadata backup has missed the
-			// deletion, only this footer can tell a recovery that they are not lost.
+			// deletion, only this footer can tell a recovery that they are not lost. A recovery decides by a segment's offsets
+			// whether a later epoch has superseded it, so the footer must claim nothing beyond them.
 			sp.Merge.LogStart = min(p.LogStart, run[0].base)
 		}
 		w.Begin(sp)

@@ -227,6 +227,8 @@ func TestRecoveryKnowsOfRecordsDeletedBeforeTheirUpload(t *testing.T) {
 			require.NoError(t, err)
 			footer, err := segment.ReadFooter(t.Context(), object.RangeReader{Getter: n.bucket}, name, attrs.SizeBytes)
 			require.NoError(t, err)
+			s := footer.GetSegments()[0]
+			require.LessOrEqual(t, s.GetLogStartOffset(), s.GetEntry().GetBaseOffset())
 			r.Objects = append(r.Objects, fsm.FoundObject{Name: name, SizeBytes: attrs.SizeBytes, Footer: footer})
 		}
 		_, report, err := fsm.Recover(r)

@@ -34,7 +34,7 @@ type Partition struct {
 	TopicUUID [16]byte
 	// Number is the partition's number in its topic.
 	Number int32
-	// Merge must be set for a segment that is written from other segments. An upload may set only its LogStart.
+	// Merge must be set for a segment that is written from other segments. An upload leaves all fields but LogStart zero.
 	Merge Merge
 	// Transactions is nil if the partition has never had a transactional record.
 	Transactions *Transactions

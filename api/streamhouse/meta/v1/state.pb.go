@@ -2285,8 +2285,9 @@ type FooterSegment struct {
 	// The CRC32C of the segment's bytes.
 	Crc32C uint32 `protobuf:"varint,6,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
 	// For a segment that a merge wrote, the next two fields describe the partition in the version of the metadata from
-	// which the merge took its sources: the log start offset, and when the last compaction pass had finished. An upload
-	// may have a log start offset too, if it follows offsets that were deleted.
+	// which the merge took its sources: the log start offset, and when the last compaction pass had finished. A mirror's
+	// upload has the log start offset too. So does a shard's upload that follows records which were deleted before their
+	// upload, but there it is at most the base offset.
 	LogStartOffset int64 `protobuf:"varint,7,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	CompactedMs    int64 `protobuf:"varint,8,opt,name=compacted_ms,json=compactedMs,proto3" json:"compacted_ms,omitempty"`
 	// The number of offsets directly before the segment whose uploads were still in flight when a shard started this one.
