@@ -87,7 +87,7 @@ const FeatureLevelQueueAccounting = 17
 const FeatureLevelFloors = 18
 
 // FeatureLevelHistory is the first level at which the names of objects have generations, and at which old entries of
-// the manifest are sealed into pages in the bucket.
+// the manifest are sealed into pages in the bucket. From this level on, a shard's upload can have a log start offset.
 const FeatureLevelHistory = 19
 
 // LevelTooLow returns the rejection of a request that needs a higher feature level than the cluster has. The subject is

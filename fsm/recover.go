@@ -268,7 +268,7 @@ func (rb *rebuild) addObject(o *FoundObject) {
 			rb.notePartition(o, uuid, s)
 		}
 		rb.found[id] = append(rb.found[id], &candidate{
-			Segment: seg, epoch: o.RecoveryID, records: s.GetRecords(), logStart: s.GetLogStartOffset(), compactedMs: s.GetCompactedMs(),
+			Segment: seg, epoch: o.RecoveryID, records: s.GetRecords(), logStart: rb.provenLogStart(o, s), compactedMs: s.GetCompactedMs(),
 			mirrored: s.GetEntry().GetMirrored(), uncommitted: max(min(s.GetUncommittedOffsets(), seg.BaseOffset), 0),
 		})
 	}

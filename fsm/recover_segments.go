@@ -35,7 +35,7 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	usable, corrupt := adoptRepairs(listed, found, rb.base.recoveryID)
 	all := slices.DeleteFunc(slices.Concat(listed, usable, corrupt), func(s *candidate) bool { return s.Sealed() })
 	usable = dropLostRaces(usable, p.NextBase())
-	// Even a stranded upload proves a deletion. The offset may be inside an upload, so it must not affect dropStranded.
+	// Even a stranded upload proves a deletion. A deletion may end inside an upload, so it must not affect dropStranded.
 	var deletedTo int64
 	for _, s := range usable {
 		deletedTo = max(deletedTo, s.logStart)
@@ -125,11 +125,6 @@ func dropSuperseded(found []*candidate, epochs []string, onDropped func(*candida
 				onDropped(s)
 			} else {
 				s.doubtful = s.EndOffset > earliest
-				if s.doubtful && !s.Merged() && !s.mirrored {
-					// The next epoch may have missed this deletion, and given the offsets to other records. That cannot
-					// happen to offsets that a merge has read from the manifest, or that a mirror's source has assigned.
-					s.logStart = 0
-				}
 				kept = append(kept, s)
 			}
 		}

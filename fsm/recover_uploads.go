@@ -3,7 +3,21 @@ package fsm
 import (
 	"cmp"
 	"slices"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
+
+// provenLogStart returns the log start offset in a footer, or 0 if it may no longer apply. A later recovery may have
+// missed both a shard's upload and the deletion before it, and given the offsets to other records. That cannot happen
+// to offsets that a merge has read from the manifest, or that a mirror's source has assigned.
+func (rb *rebuild) provenLogStart(o *FoundObject, s *metav1.FooterSegment) int64 {
+	seg := newSegment(o.Name, s.GetEntry())
+	recoveredSince := slices.ContainsFunc(rb.in.Epochs, func(epoch string) bool { return epoch > o.RecoveryID })
+	if recoveredSince && !seg.Merged() && !s.GetEntry().GetMirrored() {
+		return 0
+	}
+	return s.GetLogStartOffset()
+}
 
 // committedEnd returns an offset up to which the manifest had listed the partition when the segment was written.
 func (s *candidate) committedEnd() int64 {
@@ -34,7 +48,7 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	for _, s := range slices.SortedStableFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
 		switch {
 		case s.EndOffset <= committed:
-		case reached[s.BaseOffset], (mayBeDeleted || s.BaseOffset <= s.logStart) && s.BaseOffset > end:
+		case reached[s.BaseOffset], mayBeDeleted && s.BaseOffset > end, s.BaseOffset > committed && s.BaseOffset <= s.logStart:
 			reached[s.EndOffset], end = true, max(end, s.EndOffset)
 		case s.uncommitted > 0:
 			stranded[s], p.UploadedEnd = true, max(p.UploadedEnd, s.committedEnd())

@@ -95,6 +95,16 @@ func TestRecoveryKeepsTheUploadAfterAPartlyDeletedOne(t *testing.T) {
 	require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 5, End: 20, Records: 15}}, report.Topics[0].Partitions)
 }
 
+func TestRecoveryKeepsTheUploadAfterADeletionBesideARejectedOne(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	p.putAhead("rejected", 0, 0, 15)
+	p.putAhead("b", 0, 10, 30)
+	p.objects[1].Footer.Segments[0].LogStartOffset = 10
+	_, report := p.runRecovery(p.state.View())
+	require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 10, End: 30, Records: 20}}, report.Topics[0].Partitions)
+}
+
 // A recovery misses a deletion and reuses its offsets. The upload that proves the deletion arrives too late for it, but
 // the next recovery finds that upload, and must not apply the deletion to the new records.
 func TestRecoveryIgnoresADeletionOfReusedOffsets(t *testing.T) {
