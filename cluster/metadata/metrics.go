@@ -26,6 +26,7 @@ type collector struct {
 	term       *prometheus.Desc
 	leader     *prometheus.Desc
 	logBytes   *prometheus.Desc
+	logCache   *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*collector)(nil)
@@ -57,6 +58,8 @@ func RegisterMetrics(reg prometheus.Registerer, group func() *Group, filter topi
 			"Whether this node is the leader of the metadata group (1) or not (0).", nil, nil),
 		logBytes: prometheus.NewDesc("streamhouse_metadata_log_bytes",
 			"Size of this node's metadata log in bytes.", nil, nil),
+		logCache: prometheus.NewDesc("streamhouse_metadata_log_cache_bytes",
+			"Memory used by the cached entries of this node's metadata log, in bytes.", nil, nil),
 	}
 	reg.MustRegister(c)
 }
@@ -74,6 +77,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.term
 	ch <- c.leader
 	ch <- c.logBytes
+	ch <- c.logCache
 }
 
 // Collect implements prometheus.Collector. Until there is a group, it reports only zero topics and zero shards.
@@ -105,6 +109,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.term, float64(r.CurrentTerm()))
 	gauge(c.leader, isLeader)
 	gauge(c.logBytes, float64(g.replica.LogBytes()))
+	gauge(c.logCache, float64(g.replica.LogCacheMemoryBytes()))
 	others := 0
 	for t := range v.Topics() {
 		if c.filter.Label(t.Name) == topiclabel.Other {

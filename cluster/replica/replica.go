@@ -271,6 +271,9 @@ func (r *Replica) FirstIndex() uint64 {
 // LogBytes returns the total size of the entries in the log.
 func (r *Replica) LogBytes() int64 { return r.store.LogBytes() }
 
+// LogCacheMemoryBytes returns the memory that the cache of recent entries uses.
+func (r *Replica) LogCacheMemoryBytes() int64 { return r.store.CacheMemoryBytes() }
+
 // SetLogCacheBytes changes Config.LogCacheBytes.
 func (r *Replica) SetLogCacheBytes(n int64) { r.store.SetCacheBytes(n) }
 

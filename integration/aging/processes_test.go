@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -21,6 +20,10 @@ import (
 )
 
 var duration = flag.Duration("duration", time.Hour, "length of TestRealProcesses, which always runs enough rounds for a verdict")
+
+// logCacheMetric is the memory of the metadata log's cache. That takes longer to fill than a run lasts, and no setting
+// makes it smaller, so liveHeap excludes it.
+const logCacheMetric = "streamhouse_metadata_log_cache_bytes"
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
@@ -59,9 +62,7 @@ func TestRealProcesses(t *testing.T) {
 			return err
 		}))
 	}
-	expected := maps.Clone(keptForHours)
-	expected[liveHeap] += 80 // the cache of the metadata log fills slowly, and no setting makes it smaller
-	requireNoGrowth(t, samples, expected)
+	requireNoGrowth(t, samples, keptForHours)
 }
 
 func startProcesses(t *testing.T, nodes int) (*harness.Cluster, endpoints) {
@@ -84,7 +85,7 @@ func sampleProcesses(t *testing.T, samples Samples, nodes []*harness.Node) {
 		collectGarbage(t, n) // a sync.Pool keeps its items for one more cycle
 		heapBytes := collectGarbage(t, n)
 		metrics := n.MustScrape(t)
-		sums[liveHeap] += (heapBytes - metrics.Sum(chartsMetric, nil)) / 1024
+		sums[liveHeap] += (heapBytes - metrics.Sum(chartsMetric, nil) - metrics.Sum(logCacheMetric, nil)) / 1024
 		sums[goroutines] += metrics.Sum("go_goroutines", nil)
 		sums[descriptors] += metrics.Sum("process_open_fds", nil)
 		for _, family := range metrics {

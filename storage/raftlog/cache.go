@@ -1,6 +1,10 @@
 package raftlog
 
-import "github.com/hashicorp/raft"
+import (
+	"reflect"
+
+	"github.com/hashicorp/raft"
+)
 
 // cache is a ring buffer of the newest entries. Their indexes are contiguous, and their total size is at most maxBytes.
 type cache struct {
@@ -15,6 +19,11 @@ type cache struct {
 const entryOverhead = 128
 
 func cachedBytes(l *raft.Log) int64 { return int64(cap(l.Data)+cap(l.Extensions)) + entryOverhead }
+
+// memoryBytes returns the memory that the cache uses. Unlike bytes, it includes the unused slots of the ring.
+func (c *cache) memoryBytes() int64 {
+	return c.bytes - int64(c.n)*entryOverhead + int64(len(c.ring))*int64(reflect.TypeFor[raft.Log]().Size())
+}
 
 func (c *cache) at(i int) *raft.Log { return &c.ring[(c.head+i)%len(c.ring)] }
 

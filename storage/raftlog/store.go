@@ -217,6 +217,13 @@ func (s *Store) SetCacheBytes(n int64) {
 	s.cache.evictFor(0)
 }
 
+// CacheMemoryBytes returns the memory that the cached entries use.
+func (s *Store) CacheMemoryBytes() int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.cache.memoryBytes()
+}
+
 // getCached copies an entry from memory into out. hit reports whether the entry was in memory, and inLog reports
 // whether the log contains it at all.
 func (s *Store) getCached(index uint64, out *raft.Log) (hit, inLog bool) {

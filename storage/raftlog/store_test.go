@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 	"time"
 
@@ -392,6 +393,17 @@ func TestBitFlipAtRunTime(t *testing.T) {
 	require.True(t, ok)
 	require.EqualValues(t, 7, corrupt.Index)
 	fatals.requireOne(t, "index 7")
+}
+
+func TestCacheMemoryIncludesUnusedSlots(t *testing.T) {
+	slotBytes := int64(reflect.TypeFor[raft.Log]().Size())
+	c := cache{maxBytes: 1 << 20}
+	for i := range uint64(65) {
+		c.add(&raft.Log{Index: i + 1, Data: make([]byte, 10, 16)})
+	}
+	require.Equal(t, 65*16+128*slotBytes, c.memoryBytes())
+	c.dropThrough(60)
+	require.Equal(t, 5*16+128*slotBytes, c.memoryBytes())
 }
 
 func TestCacheIsBounded(t *testing.T) {
