@@ -34,19 +34,17 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	listed := rb.listedCandidates(p)
 	usable, corrupt := adoptRepairs(listed, found, rb.base.recoveryID)
 	all := slices.DeleteFunc(slices.Concat(listed, usable, corrupt), func(s *candidate) bool { return s.Sealed() })
-	usable = dropLostRaces(usable, p.NextBase())
-	// Even a stranded upload proves a deletion. A deletion may end inside an upload, so it must not affect dropStranded.
-	var deletedTo int64
-	for _, s := range usable {
-		deletedTo = max(deletedTo, s.logStart)
+	usable = dropLostRaces(usable, p.UploadedEnd)
+	for _, s := range usable { // Even a stranded upload proves a deletion.
+		p.LogStart = max(p.LogStart, s.logStart)
 	}
 	usable = rb.dropStranded(p, usable)
 
 	if _, known := rb.base.Partition(p.ID); !known && len(usable) > 0 {
 		// There is no way to tell whether earlier records were lost or deleted by retention.
-		p.LogStart = slices.MinFunc(usable, func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }).BaseOffset
+		oldest := slices.MinFunc(usable, func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) })
+		p.LogStart = max(p.LogStart, oldest.BaseOffset)
 	}
-	p.LogStart = max(p.LogStart, deletedTo)
 	for _, s := range usable {
 		p.UploadedEnd = max(p.UploadedEnd, s.EndOffset)
 	}
@@ -154,7 +152,8 @@ func resumedBetween(later []*candidate, epoch string, epochs []string) (earliest
 }
 
 // dropLostRaces removes the uploads that were never committed, because they span an offset at which a committed segment
-// ended. The end of the backup and the end of any merged segment are such offsets.
+// ended. The end of the backup's manifest and the end of any merged segment are such offsets. The log start offset is
+// not, because a deletion may end inside an upload.
 func dropLostRaces(found []*candidate, backupEnd int64) []*candidate {
 	ends := []int64{backupEnd}
 	for _, s := range found {

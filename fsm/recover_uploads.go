@@ -29,8 +29,8 @@ func (s *candidate) committedEnd() int64 {
 
 // dropStranded removes the uploads that are in the bucket although an earlier one is not. A shard commits its uploads in
 // order, so unless the bucket has lost the earlier one, no write in such a segment was acknowledged as durable. Adopting
-// it would leave a permanent gap, which could also hide the outcome of a transaction. An upload at the log start offset
-// needs no earlier one.
+// it would leave a permanent gap, which could also hide the outcome of a transaction. An upload that has the first
+// retained record needs no earlier one.
 //
 // A gap below an offset that is known to have been committed is a loss, and the segments after it stay. dropStranded
 // raises p.UploadedEnd to that offset, so that the loss is reported even if only a stranded segment proves it.
@@ -46,9 +46,11 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	end, reached := committed, map[int64]bool{committed: true}
 	stranded := make(map[*candidate]bool)
 	for _, s := range slices.SortedStableFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
+		// A deletion may end inside an upload. The manifest then rejects it, but may accept the next one after another deletion.
+		partlyDeleted := s.BaseOffset < p.LogStart && committed == p.LogStart
 		switch {
 		case s.EndOffset <= committed:
-		case reached[s.BaseOffset], mayBeDeleted && s.BaseOffset > end, s.BaseOffset > committed && s.BaseOffset <= s.logStart:
+		case reached[s.BaseOffset], partlyDeleted, mayBeDeleted && s.BaseOffset > end:
 			reached[s.EndOffset], end = true, max(end, s.EndOffset)
 		case s.uncommitted > 0:
 			stranded[s], p.UploadedEnd = true, max(p.UploadedEnd, s.committedEnd())

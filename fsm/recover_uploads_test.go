@@ -86,13 +86,21 @@ func TestRecoveryOfUploadsAfterADeletion(t *testing.T) {
 
 // A second deletion may have let the manifest accept the later upload.
 func TestRecoveryKeepsTheUploadAfterAPartlyDeletedOne(t *testing.T) {
-	p := newLostCluster(t)
-	p.create("orders", 1)
-	p.putAhead("a", 0, 0, 10)
-	p.putAhead("b", 0, 10, 20)
-	p.objects[1].Footer.Segments[0].LogStartOffset = 5
-	_, report := p.runRecovery(p.state.View())
-	require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 5, End: 20, Records: 15}}, report.Topics[0].Partitions)
+	for name, inBackup := range map[string]bool{"the backup has the first deletion": true, "a footer has the first deletion": false} {
+		t.Run(name, func(t *testing.T) {
+			p := newLostCluster(t)
+			p.create("orders", 1)
+			p.putAhead("a", 0, 0, 10)
+			p.putAhead("b", 0, 10, 20)
+			if inBackup {
+				p.apply(trim(1, 5))
+			} else {
+				p.objects[1].Footer.Segments[0].LogStartOffset = 5
+			}
+			_, report := p.runRecovery(p.state.View())
+			require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 5, End: 20, Records: 15}}, report.Topics[0].Partitions)
+		})
+	}
 }
 
 func TestRecoveryKeepsTheUploadAfterADeletionBesideARejectedOne(t *testing.T) {

@@ -27,8 +27,8 @@ func (s *Shard) buildObject(
 		if run := runs[pid]; len(run) > 0 && p.LogStart > p.UploadedEnd && view.FeatureLevel() >= fsm.FeatureLevelHistory {
 			// Records were deleted before their upload, so the manifest skips them. If the metadata backup has missed the
 			// deletion, only this footer can tell a recovery that they are not lost. A recovery decides by a segment's offsets
-			// whether a later epoch has superseded it, so the footer must claim nothing beyond them. Older versions would
-			// apply the deletion to the records of a later epoch.
+			// whether a later epoch has superseded it, so the footer must claim nothing beyond them. The feature level is
+			// required because older versions would apply the deletion to the records of a later epoch.
 			sp.Merge.LogStart = min(p.LogStart, run[0].base)
 		}
 		w.Begin(sp)

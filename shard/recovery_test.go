@@ -208,7 +208,7 @@ func TestObjectFooterHasRecoveryID(t *testing.T) {
 }
 
 // Records are deleted twice before their upload, and the backup has only the first deletion. One upload has all of
-// them, but neither the manifest nor a recovery accepts it, because it starts below the log start offset.
+// them, but the manifest rejects it, because it starts below the log start offset.
 func TestRecoveryKnowsOfRecordsDeletedBeforeTheirUpload(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -223,18 +223,45 @@ func TestRecoveryKnowsOfRecordsDeletedBeforeTheirUpload(t *testing.T) {
 
 		r := &fsm.Recovery{ID: "01R", Base: backup, ClusterID: "C1", ClusterName: "c", Shards: 1}
 		for _, name := range n.objects() {
-			attrs, err := n.bucket.Head(t.Context(), name)
-			require.NoError(t, err)
-			footer, err := segment.ReadFooter(t.Context(), object.RangeReader{Getter: n.bucket}, name, attrs.SizeBytes)
-			require.NoError(t, err)
-			s := footer.GetSegments()[0]
+			o := n.foundObject(name)
+			s := o.Footer.GetSegments()[0]
 			require.LessOrEqual(t, s.GetLogStartOffset(), s.GetEntry().GetBaseOffset())
-			r.Objects = append(r.Objects, fsm.FoundObject{Name: name, SizeBytes: attrs.SizeBytes, Footer: footer})
+			r.Objects = append(r.Objects, o)
 		}
 		_, report, err := fsm.Recover(r)
 		require.NoError(t, err)
 		require.Equal(t, []fsm.RecoveredPartition{{ID: 1, LogStart: 7, End: 10, Records: 3}}, report.Topics[0].Partitions)
 	})
+}
+
+// A recovery by an older version would apply the offset to the records of a later epoch.
+func TestLogStartInUploadsRequiresFeatureLevel(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		n.metadata.set(func(m *metadata) { m.state = fsm.New() })
+		n.metadata.do(t, fsm.NewCommand(&metav1.InitCluster{ClusterId: "C1", ClusterName: "c", Shards: 1}))
+		n.metadata.do(t, fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevelHistory - 1}))
+		n.metadata.do(t, fsm.NewCommand(&metav1.CreateTopic{Name: "t", Uuid: []byte("uuid-of-the-topic"[:16]), Partitions: 1}))
+		n.write(1, 2, "deleted", false)
+		n.metadata.do(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 2}))
+		n.write(1, 3, "retained", true)
+
+		require.NotEmpty(t, n.objects())
+		for _, name := range n.objects() {
+			require.Zero(t, n.foundObject(name).Footer.GetSegments()[0].GetLogStartOffset())
+		}
+	})
+}
+
+// foundObject returns an object as a recovery finds it.
+func (n *node) foundObject(name string) fsm.FoundObject {
+	n.t.Helper()
+	attrs, err := n.bucket.Head(n.t.Context(), name)
+	require.NoError(n.t, err)
+	footer, err := segment.ReadFooter(n.t.Context(), object.RangeReader{Getter: n.bucket}, name, attrs.SizeBytes)
+	require.NoError(n.t, err)
+	return fsm.FoundObject{Name: name, SizeBytes: attrs.SizeBytes, Footer: footer}
 }
 
 // An offset that was committed during an object store outage ends up in the newest backup, even after a restart from a
