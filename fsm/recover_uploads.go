@@ -46,12 +46,14 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	end, reached := committed, map[int64]bool{committed: true}
 	stranded := make(map[*candidate]bool)
 	for _, s := range slices.SortedStableFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
-		// A deletion may end inside an upload. The manifest then rejects it, but may accept the next one after another deletion.
-		partlyDeleted := s.BaseOffset < p.LogStart && committed == p.LogStart
 		switch {
 		case s.EndOffset <= committed:
-		case reached[s.BaseOffset], partlyDeleted, mayBeDeleted && s.BaseOffset > end:
+		case reached[s.BaseOffset], mayBeDeleted && s.BaseOffset > end:
 			reached[s.EndOffset], end = true, max(end, s.EndOffset)
+		case s.BaseOffset < p.LogStart && committed == p.LogStart:
+			// A deletion has ended inside this upload. The manifest may have rejected the upload, so it does not count
+			// for end, and still have accepted the next one after another deletion.
+			reached[s.EndOffset] = true
 		case s.uncommitted > 0:
 			stranded[s], p.UploadedEnd = true, max(p.UploadedEnd, s.committedEnd())
 		}

@@ -113,6 +113,32 @@ func TestRecoveryKeepsTheUploadAfterADeletionBesideARejectedOne(t *testing.T) {
 	require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 10, End: 30, Records: 20}}, report.Topics[0].Partitions)
 }
 
+// The backup has a deletion up to offset 5, so the manifest rejected the upload of the offsets 0 to 14. The shard then
+// uploaded its records again, and the first of those objects is missing.
+func TestRejectedUploadDecidesNothingAboutLaterOnes(t *testing.T) {
+	for name, tt := range map[string]struct {
+		committed, base, end int64
+		outdated             bool
+		wantEnd              int64
+	}{
+		"the janitor may have deleted the missing one": {committed: 5, base: 12, end: 30, outdated: true, wantEnd: 30},
+		"a commit has ended inside the rejected one":   {committed: 12, base: 15, end: 30, wantEnd: 15},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newLostCluster(t)
+			p.create("orders", 1)
+			p.apply(trim(1, 5))
+			p.putAhead("rejected", 0, 0, 15)
+			p.putAhead("later", tt.committed, tt.base, tt.end)
+			v, _, err := Recover(&Recovery{
+				ID: "R1", TimeMs: recoveredMs, Base: p.state.View(), BaseOutdated: tt.outdated, ClusterID: "C1", Shards: 3, Objects: p.objects,
+			})
+			require.NoError(t, err)
+			require.Equal(t, tt.wantEnd, partitionOf(t, v, "orders", 0).NextBase())
+		})
+	}
+}
+
 // A recovery misses a deletion and reuses its offsets. The upload that proves the deletion arrives too late for it, but
 // the next recovery finds that upload, and must not apply the deletion to the new records.
 func TestRecoveryIgnoresADeletionOfReusedOffsets(t *testing.T) {
