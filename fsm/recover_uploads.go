@@ -44,22 +44,23 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 		committed = max(committed, s.committedEnd())
 	}
 	end, reached := committed, map[int64]bool{committed: true}
+	// If a deletion has ended inside an upload, the manifest may have rejected it and its successors, or have accepted a
+	// successor after another deletion. These uploads stay, but are followed separately so that they strand no others.
+	doubtfulEnd, doubtful := committed, make(map[int64]bool)
 	stranded := make(map[*candidate]bool)
 	for _, s := range slices.SortedStableFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
 		switch {
 		case s.EndOffset <= committed:
 		case reached[s.BaseOffset], mayBeDeleted && s.BaseOffset > end:
 			reached[s.EndOffset], end = true, max(end, s.EndOffset)
-		case s.BaseOffset < p.LogStart && committed == p.LogStart:
-			// A deletion has ended inside this upload. The manifest may have rejected the upload, so it does not count
-			// for end, and still have accepted the next one after another deletion.
-			reached[s.EndOffset] = true
+		case doubtful[s.BaseOffset], s.BaseOffset < p.LogStart && committed == p.LogStart:
+			doubtful[s.EndOffset], doubtfulEnd = true, max(doubtfulEnd, s.EndOffset)
 		case s.uncommitted > 0:
 			stranded[s], p.UploadedEnd = true, max(p.UploadedEnd, s.committedEnd())
 		}
 	}
 	for s := range stranded {
-		if s.EndOffset > end { // Otherwise, another upload has its records.
+		if s.EndOffset > max(end, doubtfulEnd) { // Otherwise, another upload has its records.
 			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket, and its offsets will be reused; "+
 				"if their object was deleted, both may hold writes that were acknowledged as durable, so restore it before the recovery")
 		}

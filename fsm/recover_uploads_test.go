@@ -139,6 +139,34 @@ func TestRejectedUploadDecidesNothingAboutLaterOnes(t *testing.T) {
 	}
 }
 
+// The manifest rejected two uploads after a deletion up to offset 5. The shard uploaded their records again in three
+// objects, and the janitor may have deleted the second of those.
+func TestSuccessorOfARejectedUploadStrandsNothing(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	p.apply(trim(1, 5))
+	p.putAhead("rejected", 0, 0, 10)
+	p.putAhead("successor", 0, 10, 20)
+	p.putAhead("first", 5, 5, 12)
+	p.putAhead("third", 5, 14, 30)
+	v, _, err := Recover(&Recovery{
+		ID: "R1", TimeMs: recoveredMs, Base: p.state.View(), BaseOutdated: true, ClusterID: "C1", Shards: 3, Objects: p.objects,
+	})
+	require.NoError(t, err)
+	require.EqualValues(t, 30, partitionOf(t, v, "orders", 0).NextBase())
+}
+
+func TestStrandedUploadIsNotReportedIfAPartlyDeletedOneHasItsRecords(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	p.apply(trim(1, 5))
+	p.putAhead("rejected", 0, 0, 15)
+	p.putAhead("stranded", 5, 8, 12)
+	_, report := p.runRecovery(p.state.View())
+	require.Equal(t, []RecoveredPartition{{ID: 1, LogStart: 5, End: 15, Records: 10}}, report.Topics[0].Partitions)
+	require.Empty(t, report.Skipped)
+}
+
 // A recovery misses a deletion and reuses its offsets. The upload that proves the deletion arrives too late for it, but
 // the next recovery finds that upload, and must not apply the deletion to the new records.
 func TestRecoveryIgnoresADeletionOfReusedOffsets(t *testing.T) {
