@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
@@ -239,10 +240,22 @@ func (s *sim) awaitExactBucket(ctx context.Context, after string) error {
 		if err != nil {
 			return err
 		}
-		if stored = slices.DeleteFunc(stored, func(name string) bool { return listed[name] }); len(stored) > 0 {
+		stored = slices.DeleteFunc(stored, func(name string) bool { return listed[name] || s.isUncommittedCopy(ctx, view, name) })
+		if len(stored) > 0 {
 			return fmt.Errorf("the bucket still has %s", strings.Join(stored, ", "))
 		}
 		return nil
+	})
+}
+
+// isUncommittedCopy reports whether an object is a mirror's upload that was never committed, and whose offsets are
+// still retained. A forced promotion may have given them to other records, and the janitor then keeps the object until
+// those are deleted.
+func (s *sim) isUncommittedCopy(ctx context.Context, view *fsm.View, name string) bool {
+	footer, err := s.c.Bucket.Footer(ctx, name)
+	return err == nil && !view.ObjectKnown(name) && slices.ContainsFunc(fsm.FooterEntries(footer), func(e *metav1.SegmentEntry) bool {
+		p, ok := view.Partition(e.GetPartitionId())
+		return ok && e.GetMirrored() && e.GetEndOffset() > p.LogStart
 	})
 }
 
