@@ -95,6 +95,9 @@ type cluster struct {
 	// These take effect at the next start.
 	pageEntries, batchObjects, maxInFlight, maxMissing int
 	generationInterval                                 time.Duration
+	// mergerDelay keeps the merger's rounds apart from the keeper's. Otherwise the merger may see a partition between two
+	// seals of one round, and merge its small segments. That is safe, but changes the layout that a test expects.
+	mergerDelay time.Duration
 	// hook sees the requests of the background tasks, and can fail them.
 	hook atomic.Pointer[func(op, name string) error]
 
@@ -107,7 +110,7 @@ type cluster struct {
 func newCluster(t *testing.T, level uint32) *cluster {
 	t.Helper()
 	c := &cluster{t: t, meta: &metadata{t: t, state: fsm.New()}, bucket: object.NewMemory(), pageEntries: 4, stop: func() {}}
-	c.generationInterval = generationInterval
+	c.generationInterval, c.mergerDelay = generationInterval, time.Millisecond
 	c.bucket.Before = func(ctx context.Context, op, name string) error {
 		if hook := c.hook.Load(); hook != nil && ctx.Value(testKey{}) == nil {
 			return (*hook)(op, name)
@@ -163,9 +166,13 @@ func (c *cluster) start() {
 	})
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context) error{backups.Run, ctl.Run, merger.Run} {
+	for _, run := range []func(context.Context) error{backups.Run, ctl.Run} {
 		wg.Go(func() { _ = run(ctx) })
 	}
+	wg.Go(func() {
+		<-time.After(c.mergerDelay)
+		_ = merger.Run(ctx)
+	})
 	c.stop = func() {
 		cancel()
 		wg.Wait()

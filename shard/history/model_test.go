@@ -71,6 +71,7 @@ func newModel(t *testing.T, seed uint64) *model {
 	}
 	m.pageEntries, m.batchObjects = 2+m.random.IntN(7), []int{0, 10}[seed%2]
 	m.maxInFlight = []int{0, 0, 20}[seed%3]
+	m.mergerDelay = 0 // The invariants must also hold when merges race with seals.
 	for range 3 {
 		m.addTopic()
 	}
