@@ -66,6 +66,8 @@ type Config struct {
 	Events *events.Log
 	// MergePolicy determines which merges, purges and compactions are reported as due.
 	MergePolicy merge.Policy
+	// UndeleteWindow is how long a deletion or a reset can be undone. Zero makes them permanent.
+	UndeleteWindow time.Duration
 	// BucketPrice is the price of storing one gigabyte in the object store for a month.
 	BucketPrice float64
 	Logger      *slog.Logger

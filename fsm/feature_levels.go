@@ -90,6 +90,10 @@ const FeatureLevelFloors = 18
 // the manifest are sealed into pages in the bucket. From this level on, a shard's upload can have a log start offset.
 const FeatureLevelHistory = 19
 
+// FeatureLevelUndelete is the first level at which deleted topics and overwritten offsets are kept for the undelete
+// window, and at which a topic can be protected from deletion.
+const FeatureLevelUndelete = 19
+
 // LevelTooLow returns the rejection of a request that needs a higher feature level than the cluster has. The subject is
 // a singular noun, such as "a queue".
 func LevelTooLow(subject string, required, current uint32) *Rejection {

@@ -103,6 +103,8 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 		HoldUpgrade: func(ctx context.Context, hold bool) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},
+		UndeleteWindow: n.cfg.UndeleteWindow,
+
 		Fitness:   n.gossip.Fitness,
 		DownSince: n.liveness.DownSince,
 		CurrentAt: n.group.CurrentAt,

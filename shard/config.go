@@ -30,6 +30,8 @@ type Settings struct {
 	MaxCommitDelay time.Duration
 	// GroupOffsetsRetention is how long a consumer group without members is kept. Zero means forever.
 	GroupOffsetsRetention time.Duration
+	// UndeleteWindow is how long the previous offsets of a consumer group are kept after a reset. Zero keeps none.
+	UndeleteWindow time.Duration
 	// GroupInitialDelay is how long the first member of an empty classic group waits for more members.
 	GroupInitialDelay time.Duration
 	// TransactionalIDRetention is how long an idle transactional id is kept. Zero means txn.DefaultIDRetention.

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/streamhouse/streamhouse/internal/units"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -24,6 +25,7 @@ func (c *Config) Effective() []SourcedValue {
 		"node-id": c.NodeID, "object-store": object.Redact(c.ObjectStore), "tls-mode": c.TLS.Mode, "tls-node-name": c.TLS.NodeName,
 		"shards": strconv.Itoa(c.Shards), "bootstrap-expect": strconv.Itoa(c.BootstrapExpect), "initial-security": c.InitialSecurity,
 		"max-connections": strconv.Itoa(c.MaxConnections), "max-connections-per-host": strconv.Itoa(c.MaxConnectionsPerHost),
+		"undelete-window": units.FormatDuration(c.UndeleteWindow),
 	}
 	var out []SourcedValue
 	for _, s := range c.settings() {

@@ -174,6 +174,9 @@ func (c *Config) complete(src Sources, env map[string]string, file map[string]fi
 	if _, _, given := lookup("bootstrap-expect", src.Flags, env, file, ""); !given && len(c.Join) == 0 {
 		c.BootstrapExpect = 1
 	}
+	if _, _, given := lookup("undelete-window", src.Flags, env, file, ""); !given { // so that it delays no deadline of a deletion
+		c.UndeleteWindow = min(c.ObjectGrace, c.PurgeWithin, maxUndeleteWindow)
+	}
 	if c.LowMemory {
 		if err := c.applyLowMemory(); err != nil {
 			return err
