@@ -155,22 +155,21 @@ func (a *app) aclRemove() *cobra.Command {
 them exists.`,
 		Example: "  streamhouse acl remove --user billing --operation write --topic 'logs-*'",
 		Args:    exactArgs(),
-		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, _ []string) error {
+		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 			acls, err := f.acls()
 			if err != nil {
 				return err
 			}
-			if err := a.nameCluster(ctx, &c, admin); err != nil {
-				return err
-			}
-			removed, err := admin.RemoveACLs(ctx, acls...)
-			if err != nil {
-				return err
-			}
-			if removed == 0 {
-				return fmt.Errorf("no matching ACL found; see streamhouse acl list --user %s", shellQuote(acls[0].User))
-			}
-			return a.printResult(c.format, map[string]int{"removed": removed}, "removed %d of %s", removed, output.Count(len(acls), "ACL"))
+			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+				removed, err := admin.RemoveACLs(ctx, acls...)
+				if err != nil {
+					return err
+				}
+				if removed == 0 {
+					return fmt.Errorf("no matching ACL found; see streamhouse acl list --user %s", shellQuote(acls[0].User))
+				}
+				return a.printResult(c.format, map[string]int{"removed": removed}, "removed %d of %s", removed, output.Count(len(acls), "ACL"))
+			})
 		}),
 	}))
 }

@@ -212,8 +212,8 @@ func (a *app) bench(ctx context.Context, cmd *cobra.Command, f *benchFlags, topi
 	}
 	j := benchJSON{Topic: topic}
 	err := f.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-		var err error
-		j.Partitions, err = a.ensureTopic(ctx, admin, topic, f.partitions)
+		t, err := a.ensureTopic(ctx, admin, topic, f.partitions)
+		j.Partitions = len(t.Partitions)
 		return err
 	})
 	if err != nil {

@@ -7,32 +7,44 @@ import (
 	"io"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/streamhouse/streamhouse/client"
 )
 
-// withConfirmedAdmin is like withAdmin for a destructive command. It names the cluster, and calls prompt if ask is set.
-// The time that the user takes does not count toward --timeout. One client serves all steps, so that the change goes to
-// the cluster that the prompt has named.
+// withDestructiveAdmin is like withAdmin for a destructive command. It names the cluster before it runs fn.
+func (c *connection) withDestructiveAdmin(ctx context.Context, a *app, fn func(context.Context, *client.Admin) error) error {
+	return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+		if err := a.nameCluster(ctx, c, admin); err != nil {
+			return err
+		}
+		return fn(ctx, admin)
+	})
+}
+
+// destructiveRunE is like adminRunE for a destructive command. A command that first validates its flags calls
+// withDestructiveAdmin instead, so that a usage error does not wait for the cluster.
+func (c *connection) destructiveRunE(a *app, fn adminCommand) func(*cobra.Command, []string) error {
+	return a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
+		return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error { return fn(ctx, admin, args) })
+	})
+}
+
+// withConfirmedAdmin is like withDestructiveAdmin, and calls prompt if ask is set. The time that the user takes does not
+// count toward --timeout. One client serves all steps, so that the change goes to the cluster that the prompt has named.
 func (c *connection) withConfirmedAdmin(
 	ctx context.Context, a *app, ask bool, prompt func() error, fn func(context.Context, *client.Admin) error,
 ) error {
-	cl, err := c.open(a)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = cl.Close() }() // all requests have completed
-	admin := client.NewAdmin(cl)
-	if err := a.nameCluster(ctx, c, admin); err != nil {
-		return err
-	}
-	if ask {
-		if err := prompt(); err != nil {
-			return err
+	return c.withDestructiveAdmin(ctx, a, func(_ context.Context, admin *client.Admin) error {
+		if ask {
+			if err := prompt(); err != nil {
+				return err
+			}
 		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return fn(ctx, admin)
+		ctx, cancel := context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+		return fn(ctx, admin)
+	})
 }
 
 // confirm prints a prompt, and reports whether the user then types yes.

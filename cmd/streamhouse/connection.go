@@ -114,8 +114,11 @@ func (c *connection) withAdmin(ctx context.Context, a *app, fn func(context.Cont
 	return fn(ctx, client.NewAdmin(cl))
 }
 
+// adminCommand is the body of a command that only sends admin requests.
+type adminCommand func(ctx context.Context, admin *client.Admin, args []string) error
+
 // adminRunE returns the RunE function of a command that only sends admin requests.
-func (c *connection) adminRunE(a *app, fn func(ctx context.Context, admin *client.Admin, args []string) error) func(*cobra.Command, []string) error {
+func (c *connection) adminRunE(a *app, fn adminCommand) func(*cobra.Command, []string) error {
 	return a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 		return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error { return fn(ctx, admin, args) })
 	})
@@ -123,7 +126,7 @@ func (c *connection) adminRunE(a *app, fn func(ctx context.Context, admin *clien
 
 // longAdminRunE is like adminRunE for a command that waits for the cluster or for the user. --timeout applies to each
 // request instead of the whole command.
-func (c *connection) longAdminRunE(a *app, fn func(ctx context.Context, admin *client.Admin, args []string) error) func(*cobra.Command, []string) error {
+func (c *connection) longAdminRunE(a *app, fn adminCommand) func(*cobra.Command, []string) error {
 	return a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 		cl, err := c.openWithTimeout(a, c.timeout)
 		if err != nil {

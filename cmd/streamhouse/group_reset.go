@@ -37,10 +37,7 @@ must have no members, so stop its consumers first.`,
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-				if err := a.nameCluster(ctx, &c, admin); err != nil {
-					return err
-				}
+			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				plan, err := offsetreset.NewPlan(ctx, admin, args[0], topic, pos)
 				if err != nil {
 					return clienterr.StripAddress(err)

@@ -141,6 +141,8 @@ type produceJob struct {
 	create    int32
 	file      string
 	input     string
+	// described is the topic as the cluster has described it. It is empty until then.
+	described client.Topic
 	// placement handles the partitions that the lines of JSON input name.
 	placement placement
 	// condition is nil unless the write is conditional.
@@ -269,14 +271,16 @@ func (a *app) produce(ctx context.Context, job *produceJob) error {
 }
 
 // checkProduce verifies that the topic and the partition exist. It creates the topic if --create is set.
-func (a *app) checkProduce(ctx context.Context, j *produceJob, admin *client.Admin) error {
+func (a *app) checkProduce(ctx context.Context, j *produceJob, admin *client.Admin) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
 	defer cancel()
 	defer a.noteIfSlow(ctx, "find or create topic "+j.topic)()
-	n, err := a.ensureTopic(ctx, admin, j.topic, j.create)
-	if err != nil {
-		return err
+	if j.described.Name == "" { // An import has already described a topic that exists.
+		if j.described, err = a.ensureTopic(ctx, admin, j.topic, j.create); err != nil {
+			return err
+		}
 	}
+	n := len(j.described.Partitions)
 	if j.create > 0 && n != int(j.create) {
 		a.logf("topic %s already exists with %s", j.topic, output.Count(n, "partition"))
 	}

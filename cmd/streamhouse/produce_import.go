@@ -65,8 +65,8 @@ func (s *survey) close() {
 // prepareImport verifies that the input fits the topic, and then creates the topic if --create is set. The caller must
 // close the result.
 func (a *app) prepareImport(ctx context.Context, j *produceJob, admin *client.Admin, in input) (*survey, error) {
-	t, err := j.describeTopic(ctx, admin) // It comes first, so that a wrong name or address fails before a long survey.
-	partitions, subject := len(t.Partitions), "topic "+j.topic+" has"
+	err := j.describeTopic(ctx, admin) // It comes first, so that a wrong name or address fails before a long survey.
+	partitions, subject := len(j.described.Partitions), "topic "+j.topic+" has"
 	switch missing := errors.Is(err, client.ErrTopicNotFound); {
 	case missing && j.create > 0:
 		partitions, subject = int(j.create), "--create is"
@@ -97,10 +97,11 @@ func (a *app) prepareImport(ctx context.Context, j *produceJob, admin *client.Ad
 	return s, nil
 }
 
-func (j *produceJob) describeTopic(ctx context.Context, admin *client.Admin) (client.Topic, error) {
+func (j *produceJob) describeTopic(ctx context.Context, admin *client.Admin) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
 	defer cancel()
-	return admin.DescribeTopic(ctx, j.topic)
+	j.described, err = admin.DescribeTopic(ctx, j.topic)
+	return err
 }
 
 // checkImportTopic creates the topic if necessary, and compares its configs with the survey.
@@ -110,10 +111,6 @@ func (a *app) checkImportTopic(ctx context.Context, j *produceJob, admin *client
 	}
 	ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
 	defer cancel()
-	t, err := admin.DescribeTopic(ctx, j.topic)
-	if err != nil {
-		return err
-	}
 	limit, err := admin.MaxRecordBytes(ctx, j.topic)
 	if err != nil {
 		return err
@@ -122,7 +119,7 @@ func (a *app) checkImportTopic(ctx context.Context, j *produceJob, admin *client
 		return fmt.Errorf("nothing was written: line %d is a record of %d bytes, but topic %s accepts at most %d; "+
 			"raise its max.message.bytes, or --max-record-bytes of the nodes", s.largestLine, s.largestBytes, j.topic, limit)
 	}
-	config := (&fsm.Topic{Config: t.Config}).EffectiveConfig()
+	config := (&fsm.Topic{Config: j.described.Config}).EffectiveConfig()
 	if config.Compacted && s.keylessLine > 0 {
 		return fmt.Errorf("nothing was written: line %d has no key, but topic %s requires one, because it is compacted", s.keylessLine, j.topic)
 	}

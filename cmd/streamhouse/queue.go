@@ -71,7 +71,7 @@ must have no Kafka members, so stop those consumers first.`,
   streamhouse queue reset mailer --topic emails --partition 3 --to 1200 --execute`,
 		Args: exactArgs("QUEUE"),
 	}
-	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 		if to == "" {
 			return usagef("--to is required")
 		}
@@ -86,31 +86,30 @@ must have no Kafka members, so stop those consumers first.`,
 			}
 			reset.Partitions = []int32{partition}
 		}
-		if err := a.nameCluster(ctx, &c, admin); err != nil {
+		return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			results, err := admin.ResetQueue(ctx, args[0], reset)
+			if err != nil {
+				return err
+			}
+			j := queueResetJSON{Queue: args[0], Executed: execute, Partitions: []queuePartitionResetJSON{}}
+			rows := a.newTable("TOPIC", "PARTITION", "FROM", "TO", "SKIPPED")
+			var skipped int64
+			for _, r := range results {
+				j.Partitions = append(j.Partitions, queuePartitionResetJSON{r.Topic, r.Partition, r.PreviousOffset, r.Offset, r.Skipped})
+				rows.Add(r.Topic, r.Partition, r.PreviousOffset, r.Offset, r.Skipped)
+				skipped += r.Skipped
+			}
+			err = output.Write(a.stdout, c.format, j, rows, []string{groupNameText(j.Queue)})
+			if skipped > 0 {
+				a.logf("warning: this reset drops %s", output.Count(skipped, "unsettled record"))
+			}
+			if execute {
+				a.logf("reset %s of queue %s", output.Count(len(results), "partition"), groupNameText(j.Queue))
+			} else {
+				a.logf("nothing was changed; add --execute to apply this plan")
+			}
 			return err
-		}
-		results, err := admin.ResetQueue(ctx, args[0], reset)
-		if err != nil {
-			return err
-		}
-		j := queueResetJSON{Queue: args[0], Executed: execute, Partitions: []queuePartitionResetJSON{}}
-		rows := a.newTable("TOPIC", "PARTITION", "FROM", "TO", "SKIPPED")
-		var skipped int64
-		for _, r := range results {
-			j.Partitions = append(j.Partitions, queuePartitionResetJSON{r.Topic, r.Partition, r.PreviousOffset, r.Offset, r.Skipped})
-			rows.Add(r.Topic, r.Partition, r.PreviousOffset, r.Offset, r.Skipped)
-			skipped += r.Skipped
-		}
-		err = output.Write(a.stdout, c.format, j, rows, []string{groupNameText(j.Queue)})
-		if skipped > 0 {
-			a.logf("warning: this reset drops %s", output.Count(skipped, "unsettled record"))
-		}
-		if execute {
-			a.logf("reset %s of queue %s", output.Count(len(results), "partition"), groupNameText(j.Queue))
-		} else {
-			a.logf("nothing was changed; add --execute to apply this plan")
-		}
-		return err
+		})
 	})
 	cmd.Flags().StringVar(&topic, "topic", "", "reset only this topic (default: all)")
 	numberFlag(cmd.Flags(), &partition, "partition", "p", 0, "reset only this partition of --topic (default: all)")

@@ -279,10 +279,7 @@ after the upgrade does not need the flag.`,
 			if len(config) == 0 && len(unset) == 0 && parts == 0 && !compact {
 				return usagef("nothing to change; specify --config, --unset-config, --partitions or --enable-compaction")
 			}
-			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-				if err := a.nameCluster(ctx, &c, admin); err != nil {
-					return err
-				}
+			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				t, err := admin.AlterTopic(ctx, args[0], client.TopicChange{Set: config, Unset: unset, Partitions: parts, EnableCompaction: compact})
 				if err != nil {
 					return err
@@ -315,10 +312,7 @@ This cannot be undone, and the command does not ask for confirmation.`,
 // deleteCommand sets up cmd to delete the resource that its argument names, and returns cmd.
 func (a *app) deleteCommand(remove func(*client.Admin, context.Context, string) error, cmd *cobra.Command) *cobra.Command {
 	var c connection
-	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
-		if err := a.nameCluster(ctx, &c, admin); err != nil {
-			return err
-		}
+	cmd.RunE = c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 		if err := remove(admin, ctx, args[0]); err != nil {
 			return err
 		}
@@ -329,12 +323,11 @@ func (a *app) deleteCommand(remove func(*client.Admin, context.Context, string) 
 	return c.withFlags(cmd)
 }
 
-// ensureTopic returns the number of partitions of a topic. If the topic does not exist and partitions is not 0, it
-// creates the topic.
-func (a *app) ensureTopic(ctx context.Context, admin *client.Admin, topic string, partitions int32) (int, error) {
+// ensureTopic describes a topic. If the topic does not exist and partitions is not 0, it creates the topic.
+func (a *app) ensureTopic(ctx context.Context, admin *client.Admin, topic string, partitions int32) (client.Topic, error) {
 	t, err := admin.DescribeTopic(ctx, topic)
 	if !errors.Is(err, client.ErrTopicNotFound) || partitions == 0 {
-		return len(t.Partitions), err
+		return t, err
 	}
 	t, err = admin.CreateTopic(ctx, topic, partitions, nil)
 	if errors.Is(err, client.ErrTopicExists) { // another client created it first
@@ -342,5 +335,5 @@ func (a *app) ensureTopic(ctx context.Context, admin *client.Admin, topic string
 	} else if err == nil {
 		a.logf("created topic %s with %s", topic, output.Count(int(partitions), "partition"))
 	}
-	return len(t.Partitions), err
+	return t, err
 }

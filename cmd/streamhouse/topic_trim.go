@@ -80,10 +80,7 @@ The numbers count offsets, so they include transaction markers and what compacti
 			if err != nil {
 				return usagef("--partition: %w", err)
 			}
-			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-				if err := a.nameCluster(ctx, &c, admin); err != nil {
-					return err
-				}
+			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				plan, err := a.planTrim(ctx, admin, args[0], at, numbers)
 				if err != nil {
 					return clienterr.StripAddress(err)

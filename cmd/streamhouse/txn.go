@@ -274,10 +274,7 @@ transaction of a stopped Flink job that will be restored: its checkpoint may sti
 the transaction, and the records would be lost.`,
 		Example: `  streamhouse txn abort billing-1`,
 		Args:    exactArgs("ID"),
-		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
-			if err := a.nameCluster(ctx, &c, admin); err != nil {
-				return err
-			}
+		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			if err := admin.AbortTransaction(ctx, args[0]); err != nil {
 				return err
 			}

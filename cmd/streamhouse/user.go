@@ -103,10 +103,7 @@ that are already open.`,
 		}
 		return nil
 	}
-	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
-		if err := a.nameCluster(ctx, &c, admin); err != nil {
-			return err
-		}
+	cmd.RunE = c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 		if err := admin.AlterUser(ctx, args[0], client.UserChange{Admin: optionalBool("admin"), Disabled: optionalBool("disabled")}); err != nil {
 			return err
 		}
@@ -126,21 +123,20 @@ printed once. Connections that are already authenticated stay open.`,
 		Example: `  streamhouse user password billing > billing.password
   streamhouse user password billing --file billing.password`,
 		Args: exactArgs("NAME"),
-		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) (err error) {
+		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) (err error) {
 			password := ""
 			if file != "" {
 				if password, err = certs.ReadSecret(file); err != nil {
 					return usagef("--file: %w", err)
 				}
 			}
-			if err := a.nameCluster(ctx, &c, admin); err != nil {
-				return err
-			}
-			generated, err := admin.SetPassword(ctx, args[0], password)
-			if err != nil {
-				return err
-			}
-			return a.printSecret(c.format, map[string]string{"name": args[0], "password": generated}, generated, "set the password of user "+args[0])
+			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+				generated, err := admin.SetPassword(ctx, args[0], password)
+				if err != nil {
+					return err
+				}
+				return a.printSecret(c.format, map[string]string{"name": args[0], "password": generated}, generated, "set the password of user "+args[0])
+			})
 		}),
 	}
 	cmd.Flags().StringVar(&file, "file", "", "read the password from this `file`, which can be /dev/stdin")
@@ -169,10 +165,7 @@ apply to a certificate with the same name. To deny such a certificate, disable t
 instead.`,
 		Example: "  streamhouse user delete bob",
 		Args:    exactArgs("NAME"),
-		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
-			if err := a.nameCluster(ctx, &c, admin); err != nil {
-				return err
-			}
+		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			if err := admin.DeleteUser(ctx, args[0]); err != nil {
 				return err
 			}
