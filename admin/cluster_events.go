@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -17,7 +18,7 @@ const (
 )
 
 // ListClusterEvents collects the events of all nodes and returns the newest ones. A limit of 0 means 100. The result
-// omits the consumer groups and transactional ids that the caller may not describe. It does not need a metadata leader.
+// omits the events about resources that the caller may not describe. It does not need a metadata leader.
 //
 // Kafka clients may use group names that are not valid UTF-8. Neither protobuf nor JSON can carry them, so "?" replaces
 // the invalid bytes.
@@ -48,19 +49,15 @@ func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListCl
 		}
 	}
 	scope := a.auth.Scope(ctx)
-	for _, e := range events.Timeline(byNode) {
-		if len(out.Events) == cmp.Or(limit, defaultEventLimit) {
-			break
-		}
-		if e.TransactionalID != "" && !mayDescribeTransaction(scope, e.TransactionalID) {
-			continue
-		}
-		if e.Group == "" || !a.locator.IsHidden(ctx, access.Group(e.Group)) {
-			out.Events = append(out.Events, &streamhousev1.ClusterEvent{
-				TimeMs: e.Time.UnixMilli(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
-				NodeId: e.Node, Shards: e.Shards, Group: strings.ToValidUTF8(e.Group, "?"),
-			})
-		}
+	visible := slices.DeleteFunc(events.Timeline(byNode), func(e events.Event) bool {
+		return e.TransactionalID != "" && !mayDescribeTransaction(scope, e.TransactionalID) ||
+			e.Group != "" && a.locator.IsHidden(ctx, access.Group(e.Group)) || !a.auth.MayDescribe(ctx, e.Resources)
+	})
+	for _, e := range events.Newest(visible, cmp.Or(limit, defaultEventLimit)) {
+		out.Events = append(out.Events, &streamhousev1.ClusterEvent{
+			TimeMs: e.Time.UnixMilli(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
+			NodeId: e.Node, Shards: e.Shards, Group: strings.ToValidUTF8(e.Group, "?"),
+		})
 	}
 	return out, nil
 }

@@ -339,8 +339,9 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 			err = locate.TopicNotFound(t.Name)
 		default:
 			command := fsm.NewCommand(&metav1.DeleteTopic{Name: t.Name, Uuid: t.UUID[:], TimeMs: r.nowMs()})
+			deletion := topicDeletion(a.meta.View(), t)
 			err = r.add(ctx, i, t.NumPartitions(), command, func(err error) error {
-				return a.auth.AuditChange(ctx, err, "delete topic %s", t.Name)
+				return a.auth.AuditDestructive(ctx, err, deletion, "delete topic %s", t.Name)
 			})
 		}
 		if r.results[i].Err = err; err == nil {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -21,6 +22,7 @@ const maxAuditLines = 1000
 type audit struct {
 	log, changes *slog.Logger
 	outputErr    func() error // may be nil
+	series       changeSeries
 
 	mu      sync.Mutex
 	repeats map[auditLine]int // number of repeats since the last flush; guarded by mu
@@ -141,11 +143,52 @@ func (a *Authorizer) AuditChange(ctx context.Context, err error, format string, 
 // auditChange logs a change even if it failed, because its outcome may be unknown. The caller's user name is looked up
 // in s, so s must still contain the caller's credentials even if the change deleted them.
 func (a *Authorizer) auditChange(ctx context.Context, s *access.State, err error, change string) {
-	c := callOf(ctx)
-	p, _ := c.principal(s) // the error is irrelevant, because the request has already been allowed
-	attrs := []any{"user", p.User, "host", c.host, "method", c.method, "change", fmt.Sprintf("%.2048s", change)}
-	if err != nil {
-		attrs = append(attrs, "error", err)
+	a.audit.writeChange(ctx, newChangeLine(ctx, s, err, change))
+}
+
+// changeLine is the audit log's line about a change.
+type changeLine struct {
+	actor
+
+	change, previous string
+	err              error
+	unknown          bool // the outcome of a destructive change is unknown
+	count            int  // the number of changes in a summary, or 0
+	// optional is set if CheckAudit does not guard the change. Its request must then not wait for the output either.
+	optional bool
+}
+
+func newChangeLine(ctx context.Context, s *access.State, err error, change string) changeLine {
+	return changeLine{actor: actorOf(ctx, s), change: fmt.Sprintf("%.2048s", change), err: err}
+}
+
+func (a *audit) writeChange(ctx context.Context, l changeLine) {
+	attrs := []any{"user", l.user, "host", l.host, "method", l.method, "change", l.change}
+	if l.clientID != "" {
+		attrs = append(attrs, "client_id", l.clientID)
 	}
-	a.audit.changes.InfoContext(ctx, "change", attrs...)
+	if l.previous != "" {
+		attrs = append(attrs, "previous", l.previous)
+	}
+	if l.count > 0 {
+		attrs = append(attrs, "count", l.count)
+	}
+	if l.unknown {
+		attrs = append(attrs, "outcome", "unknown")
+	}
+	if l.err != nil {
+		attrs = append(attrs, "error", l.err)
+	}
+	log := a.changes
+	if l.optional {
+		log = a.log
+	}
+	log.InfoContext(ctx, "change", attrs...)
+}
+
+// writeSummaries logs the summaries of repeated changes that are due at now.
+func (a *audit) writeSummaries(ctx context.Context, now time.Time) {
+	for _, l := range a.series.take(now) {
+		a.writeChange(ctx, l)
+	}
 }

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -52,7 +53,10 @@ type Config struct {
 	// AuditChanges replaces Audit for the lines about changes, which must not be dropped. It may be nil.
 	AuditChanges *slog.Logger
 	// AuditErr returns why the audit log cannot be written, or nil. It must not block, and may be nil.
-	AuditErr   func() error
+	AuditErr func() error
+	// Events receives the destructive changes, and NodeID names this node in them. Both are optional.
+	Events     *events.Log
+	NodeID     string
 	Registerer prometheus.Registerer
 }
 
@@ -85,8 +89,10 @@ func New(cfg Config) *Authorizer {
 // Run periodically flushes the audit log and drops the quota state of idle users. It returns nil when ctx is done.
 func (a *Authorizer) Run(ctx context.Context) error {
 	defer a.audit.flush(ctx)
+	defer func() { a.audit.writeSummaries(ctx, time.Now().Add(summaryInterval)) }()
 	for pause.For(ctx, pause.Aligned(time.Second)) == nil {
 		a.audit.flush(ctx)
+		a.audit.writeSummaries(ctx, time.Now())
 		a.debts.sweep()
 	}
 	return nil

@@ -134,6 +134,8 @@ type call struct {
 
 	method string
 	rules  Method
+	// clientID is the name that the client has given itself, if its protocol has one.
+	clientID string
 	// lastRefresh is the result of the latest metadata refresh. It is reused, so that a request for many resources
 	// needs only one refresh.
 	lastRefresh atomic.Pointer[refreshResult]
@@ -155,6 +157,10 @@ func WithCall(ctx context.Context, c Caller, method string) context.Context {
 func WithRules(ctx context.Context, c Caller, method string, rules Method) context.Context {
 	return context.WithValue(ctx, callKey{}, &call{Caller: c, method: method, rules: rules})
 }
+
+// SetClientID adds the client's id to the request of ctx, for the audit log. A listener learns the id only after it has
+// admitted the request, and must set it before it serves the request.
+func SetClientID(ctx context.Context, id string) { callOf(ctx).clientID = id }
 
 // callOf returns the call stored in ctx. If the listener did not call WithCall, it returns a call without credentials.
 func callOf(ctx context.Context) *call {

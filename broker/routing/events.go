@@ -11,7 +11,7 @@ import (
 // Events queries another node for its recent events. It fails if the node does not respond within QueryTimeout, or runs
 // a release that records no events.
 func (r *Router) Events(ctx context.Context, nodeID string) ([]events.Event, error) {
-	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetEventsRequest{}, nodev1.NodeServiceClient.GetEvents)
+	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetEventsRequest{ChecksResources: true}, nodev1.NodeServiceClient.GetEvents)
 	if err != nil {
 		return nil, err
 	}
@@ -23,10 +23,12 @@ func (r *Router) Events(ctx context.Context, nodeID string) ([]events.Event, err
 }
 
 // GetEvents implements nodev1.NodeServiceServer.
-func (s *service) GetEvents(context.Context, *nodev1.GetEventsRequest) (*nodev1.GetEventsResponse, error) {
+func (s *service) GetEvents(_ context.Context, r *nodev1.GetEventsRequest) (*nodev1.GetEventsResponse, error) {
 	res := new(nodev1.GetEventsResponse)
 	for _, e := range s.cfg.Events.Events() {
-		res.Events = append(res.Events, eventToProto(&e))
+		if len(e.Resources) == 0 || r.GetChecksResources() {
+			res.Events = append(res.Events, eventToProto(&e))
+		}
 	}
 	return res, nil
 }
@@ -35,6 +37,9 @@ func eventToProto(e *events.Event) *nodev1.Event {
 	out := &nodev1.Event{
 		TimeNs: e.Time.UnixNano(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
 		NodeId: e.Node, Shards: e.Shards, Group: []byte(e.Group), Key: e.Key, TransactionalId: e.TransactionalID,
+	}
+	for _, r := range e.Resources {
+		out.Resources = append(out.Resources, &nodev1.EventResource{Type: r.Type, Name: []byte(r.Name)})
 	}
 	if el := e.Election; el != nil {
 		out.Election = &nodev1.Election{
@@ -48,6 +53,9 @@ func eventFromProto(e *nodev1.Event) events.Event {
 	out := events.Event{
 		Time: time.Unix(0, e.GetTimeNs()), Kind: events.Kind(e.GetKind()), Severity: events.Severity(e.GetSeverity()), Message: e.GetMessage(),
 		Node: e.GetNodeId(), Shards: e.GetShards(), Group: string(e.GetGroup()), Key: e.GetKey(), TransactionalID: e.GetTransactionalId(),
+	}
+	for _, r := range e.GetResources() {
+		out.Resources = append(out.Resources, events.Resource{Type: r.GetType(), Name: string(r.GetName())})
 	}
 	if el := e.GetElection(); el != nil {
 		out.Election = &events.Election{

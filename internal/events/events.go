@@ -19,6 +19,7 @@ type Kind string
 
 // Kinds of event.
 const (
+	KindChange      Kind = "change"
 	KindElection    Kind = "election"
 	KindMirror      Kind = "mirror"
 	KindNode        Kind = "node"
@@ -28,6 +29,7 @@ const (
 	KindScaling     Kind = "scaling"
 	KindStorage     Kind = "storage"
 	KindTransaction Kind = "transaction"
+	KindTrim        Kind = "trim"
 )
 
 // Severity says whether an event needs attention.
@@ -41,14 +43,23 @@ const (
 )
 
 const (
-	// maxPerKind limits the events of each kind in a Log, so that rebalances cannot evict a node failure.
+	// maxPerKind limits the events of each kind in a Log, so that rebalances cannot evict a node failure. Events
+	// with Resources are limited for each type, so that changes to groups cannot evict the deletion of a topic.
 	maxPerKind = 256
-	// maxPerSubject limits the events about one consumer group, node or shard within a kind, so that a group that
-	// rebalances continuously evicts only its own events.
+	// maxPerSubject limits the events about one resource, consumer group, node or shard within a kind, so that a group
+	// that rebalances continuously evicts only its own events.
 	maxPerSubject = 16
 	// maxMessageBytes limits a message, which may quote an error or a client id.
-	maxMessageBytes = 512
+	maxMessageBytes = 1280
+	// maxSeriesGap is the longest time between two events of a series.
+	maxSeriesGap = 5 * time.Minute
 )
+
+// Resource is something that a caller needs a permission to describe. Package auth defines the types.
+type Resource struct {
+	// An empty Name stands for all resources of the Type.
+	Type, Name string
+}
 
 // Event is something that happened in the cluster.
 type Event struct {
@@ -64,14 +75,39 @@ type Event struct {
 	Group  string
 	// TransactionalID is set for KindTransaction. Only callers that may describe it see the event.
 	TransactionalID string
+	// Resources lists what an audited change names, starting with what it changed. Only callers that may describe all of
+	// them see the event.
+	Resources []Resource
+	// Series is the same in events about one subject that repeat each other. A Log keeps the first and the latest of
+	// them, and adds their number to the message of the latest.
+	Series string
 	// Key identifies a fact that several nodes record, or that one node records for several shards. Timeline merges
 	// events with the same key that are close in time. Their Message may contain Witnesses and ShardList.
 	Key string
 	// Election is set instead of Message in an election that a replica records. Timeline writes the message.
 	Election *Election
+
+	repeats     int       // the number of earlier events in the series
+	seriesStart time.Time // the time of the first of them
+}
+
+// category identifies the events that share the limit maxPerKind.
+type category struct {
+	kind         Kind
+	resourceType string
+}
+
+func (e *Event) resource() Resource {
+	if len(e.Resources) == 0 {
+		return Resource{}
+	}
+	return e.Resources[0]
 }
 
 func (e *Event) sameSubject(other *Event) bool {
+	if r := e.resource(); r.Type != "" {
+		return r.Name != "" && r == other.resource()
+	}
 	if e.Group != "" || other.Group != "" || e.TransactionalID != "" {
 		return e.Group == other.Group && e.TransactionalID == other.TransactionalID
 	}
@@ -81,8 +117,8 @@ func (e *Event) sameSubject(other *Event) bool {
 // Log holds the most recent events of a node. It is safe for concurrent use. The zero value is an empty log, and a nil
 // *Log discards all events.
 type Log struct {
-	mu     sync.Mutex
-	byKind map[Kind][]Event // oldest first
+	mu    sync.Mutex
+	lists map[category][]Event // oldest first
 }
 
 // Record adds an event, and evicts an older one if a limit is reached. Time defaults to now, and Severity to Info.
@@ -105,10 +141,34 @@ func (l *Log) Record(e Event) {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.byKind == nil {
-		l.byKind = make(map[Kind][]Event)
+	if l.lists == nil {
+		l.lists = make(map[category][]Event)
 	}
-	l.byKind[e.Kind] = append(makeRoom(l.byKind[e.Kind], &e), e)
+	c := category{e.Kind, e.resource().Type}
+	list := makeRoom(continueSeries(l.lists[c], &e), &e)
+	l.lists[c] = append(list, e)
+}
+
+// continueSeries makes e the summary of its series, if the list has a recent event of it, and removes the summary that e
+// replaces.
+func continueSeries(list []Event, e *Event) []Event {
+	if e.Series == "" {
+		return list
+	}
+	e.seriesStart = e.Time
+	for i := len(list) - 1; i >= 0 && e.Time.Sub(list[i].Time) <= maxSeriesGap; i-- {
+		last := &list[i]
+		if last.Series != e.Series || !last.sameSubject(e) {
+			continue
+		}
+		e.repeats, e.seriesStart = last.repeats+1, last.seriesStart
+		e.Message += fmt.Sprintf(" This is the latest of %d such events in %s.", e.repeats+1, FormatDuration(e.Time.Sub(e.seriesStart)))
+		if last.repeats > 0 {
+			return slices.Delete(list, i, i+1)
+		}
+		break
+	}
+	return list
 }
 
 // makeRoom evicts the oldest event about e's subject if the subject is at its limit, or else the oldest event of all if
@@ -136,7 +196,7 @@ func (l *Log) Events() []Event {
 	}
 	l.mu.Lock()
 	var all []Event
-	for _, list := range l.byKind {
+	for _, list := range l.lists {
 		all = append(all, list...)
 	}
 	l.mu.Unlock()

@@ -2,6 +2,7 @@ package events
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,4 +143,15 @@ func BenchmarkTimeline(b *testing.B) {
 	for b.Loop() {
 		Timeline(logs)
 	}
+}
+
+func TestTrimsDisplaceOthersOnlyUpToAQuarter(t *testing.T) {
+	timeline := func(trims, others int) []Event {
+		return append(slices.Repeat([]Event{{Kind: KindTrim}}, trims), slices.Repeat([]Event{{Kind: KindChange}}, others)...)
+	}
+	require.Equal(t, timeline(99, 1), Newest(timeline(1000, 1), 100))
+	require.Equal(t, timeline(25, 75), Newest(timeline(1000, 1000), 100))
+	require.Equal(t, timeline(3, 97), Newest(timeline(3, 1000), 100))
+	require.Equal(t, timeline(3, 4), Newest(timeline(3, 4), 100))
+	require.Equal(t, timeline(1, 0), Newest(timeline(3, 4), 1))
 }

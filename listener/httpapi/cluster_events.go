@@ -8,14 +8,14 @@ import (
 
 // EventList is the recent history of the cluster.
 type EventList struct {
-	Events       []Event  `json:"events" doc:"The events, newest first, without those of consumer groups and transactional ids that the caller may not describe."`
+	Events       []Event  `json:"events" doc:"The events, newest first, without those about resources that the caller may not describe."`
 	MissingNodes []string `json:"missing_nodes" doc:"The nodes that did not respond. Events that only they have seen are missing."`
 }
 
 // Event is something that happened in the cluster.
 type Event struct {
 	TimeMs   int64    `json:"time_ms" doc:"The clock of the node that saw the event first."`
-	Kind     string   `json:"kind" enum:"election,node,rebalance,repair,scaling,storage,transaction,mirror,queue" doc:"The category of the event."`
+	Kind     string   `json:"kind" enum:"election,node,rebalance,repair,scaling,storage,transaction,mirror,queue,change,trim" doc:"The category of the event. Later versions may add kinds."`
 	Severity string   `json:"severity" enum:"info,warning,error" doc:"Whether the event needs attention."`
 	Message  string   `json:"message" example:"Node n3 announced a graceful shutdown." doc:"A description in full sentences. Its wording may change between versions."`
 	Node     string   `json:"node,omitzero" example:"n3" doc:"The node that the event is about."`

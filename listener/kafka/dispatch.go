@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/routing"
 )
 
@@ -37,6 +38,7 @@ const lookupTimeout = time.Second
 func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error) {
 	host, _ := hostPort(c.RemoteAddr().String())
 	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, conn: c, producer: &c.producer}
+	auth.SetClientID(ctx, r.clientID)
 	a, known := c.server.apiAt(r.key, c.server.broker.View().FeatureLevel())
 	if r.key == kmsg.ApiVersions && r.version > a.max {
 		return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return c.server.versions(0, codeUnsupportedVersion), nil }}, nil

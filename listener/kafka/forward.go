@@ -289,6 +289,7 @@ func (s *Server) ServeForwarded(ctx context.Context, r routing.KafkaRequest) ([]
 	}
 	id := &identity{caller: auth.ForwardedCaller(r.User, r.Host)}
 	ctx = auth.WithRules(ctx, id.caller, auth.Kafka+kmsg.NameForKey(r.Key), a.rules)
+	auth.SetClientID(ctx, r.ClientID)
 	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id}
 	res, err := c.handleAsCoordinator(ctx, slot, a, req)
 	if err != nil {

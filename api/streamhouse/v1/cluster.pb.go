@@ -1401,7 +1401,8 @@ func (x *ListClusterEventsRequest) GetLimit() int32 {
 // ListClusterEventsResponse is the recent history of the cluster.
 type ListClusterEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newest events, newest first. Events about consumer groups that the caller may not describe are omitted.
+	// The newest events, newest first. Events about resources that the caller may not describe are omitted. If there are
+	// more events than the limit, trims displace others only up to a quarter of it.
 	Events []*ClusterEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// The nodes that did not respond or are too old to record events. Events that only they have seen are missing.
 	MissingNodes  []string `protobuf:"bytes,2,rep,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
@@ -1458,7 +1459,8 @@ type ClusterEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The clock of the node that saw the event first, in milliseconds since the Unix epoch.
 	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// "election", "node", "rebalance", "repair", "storage", "transaction", "scaling", "mirror" or "queue".
+	// "election", "node", "rebalance", "repair", "storage", "transaction", "scaling", "mirror", "queue", "change" or
+	// "trim". Later versions may add kinds.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// "info", "warning" or "error".
 	Severity string `protobuf:"bytes,3,opt,name=severity,proto3" json:"severity,omitempty"`

@@ -4020,9 +4020,12 @@ func (x *GetReplicasResponse) GetReplicas() map[uint32]*GetReplicaResponse {
 }
 
 type GetEventsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if the caller checks its client's permissions on Event.resources. Otherwise, the events that have any are
+	// omitted, because an older node would show them to every client that may describe the cluster.
+	ChecksResources bool `protobuf:"varint,1,opt,name=checks_resources,json=checksResources,proto3" json:"checks_resources,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetEventsRequest) Reset() {
@@ -4053,6 +4056,13 @@ func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetEventsRequest.ProtoReflect.Descriptor instead.
 func (*GetEventsRequest) Descriptor() ([]byte, []int) {
 	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *GetEventsRequest) GetChecksResources() bool {
+	if x != nil {
+		return x.ChecksResources
+	}
+	return false
 }
 
 type GetEventsResponse struct {
@@ -4118,8 +4128,10 @@ type Event struct {
 	Election *Election `protobuf:"bytes,9,opt,name=election,proto3" json:"election,omitempty"`
 	// The transactional id that the event is about, if any.
 	TransactionalId string `protobuf:"bytes,10,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// What a client must be allowed to describe to see the event.
+	Resources     []*EventResource `protobuf:"bytes,11,rep,name=resources,proto3" json:"resources,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
@@ -4222,6 +4234,67 @@ func (x *Event) GetTransactionalId() string {
 	return ""
 }
 
+func (x *Event) GetResources() []*EventResource {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
+// EventResource is something that an event names.
+type EventResource struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// Empty for all resources of the type. Like a group's name, it need not be valid UTF-8.
+	Name          []byte `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventResource) Reset() {
+	*x = EventResource{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventResource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventResource) ProtoMessage() {}
+
+func (x *EventResource) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventResource.ProtoReflect.Descriptor instead.
+func (*EventResource) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *EventResource) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *EventResource) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
 // Election is a change of leader in one Raft group, as one replica saw it.
 type Election struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4239,7 +4312,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4324,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4337,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Election) GetTerm() uint64 {
@@ -4314,7 +4387,7 @@ type DigestLogRequest struct {
 
 func (x *DigestLogRequest) Reset() {
 	*x = DigestLogRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4326,7 +4399,7 @@ func (x *DigestLogRequest) String() string {
 func (*DigestLogRequest) ProtoMessage() {}
 
 func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4339,7 +4412,7 @@ func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogRequest.ProtoReflect.Descriptor instead.
 func (*DigestLogRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DigestLogRequest) GetGroup() *Group {
@@ -4379,7 +4452,7 @@ type DigestLogResponse struct {
 
 func (x *DigestLogResponse) Reset() {
 	*x = DigestLogResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4391,7 +4464,7 @@ func (x *DigestLogResponse) String() string {
 func (*DigestLogResponse) ProtoMessage() {}
 
 func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4404,7 +4477,7 @@ func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogResponse.ProtoReflect.Descriptor instead.
 func (*DigestLogResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DigestLogResponse) GetReplicaId() string {
@@ -4447,7 +4520,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4459,7 +4532,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4472,7 +4545,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Server) GetReplicaId() string {
@@ -4511,7 +4584,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4596,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4609,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() *Group {
@@ -4583,7 +4656,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4595,7 +4668,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4681,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ChangeMembershipResponse) GetIndex() uint64 {
@@ -4628,7 +4701,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4640,7 +4713,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4653,7 +4726,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TransferLeadershipRequest) GetGroup() *Group {
@@ -4678,7 +4751,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4690,7 +4763,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4703,7 +4776,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
 }
 
 type ForwardKafkaRequest struct {
@@ -4726,7 +4799,7 @@ type ForwardKafkaRequest struct {
 
 func (x *ForwardKafkaRequest) Reset() {
 	*x = ForwardKafkaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4738,7 +4811,7 @@ func (x *ForwardKafkaRequest) String() string {
 func (*ForwardKafkaRequest) ProtoMessage() {}
 
 func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4751,7 +4824,7 @@ func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaRequest.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ForwardKafkaRequest) GetKey() int32 {
@@ -4813,7 +4886,7 @@ type ForwardKafkaResponse struct {
 
 func (x *ForwardKafkaResponse) Reset() {
 	*x = ForwardKafkaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +4898,7 @@ func (x *ForwardKafkaResponse) String() string {
 func (*ForwardKafkaResponse) ProtoMessage() {}
 
 func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +4911,7 @@ func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaResponse.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ForwardKafkaResponse) GetBody() []byte {
@@ -4863,7 +4936,7 @@ type SampleKey struct {
 
 func (x *SampleKey) Reset() {
 	*x = SampleKey{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4875,7 +4948,7 @@ func (x *SampleKey) String() string {
 func (*SampleKey) ProtoMessage() {}
 
 func (x *SampleKey) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4888,7 +4961,7 @@ func (x *SampleKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleKey.ProtoReflect.Descriptor instead.
 func (*SampleKey) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SampleKey) GetTopic() string {
@@ -4934,7 +5007,7 @@ type RankSamplesRequest struct {
 
 func (x *RankSamplesRequest) Reset() {
 	*x = RankSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +5019,7 @@ func (x *RankSamplesRequest) String() string {
 func (*RankSamplesRequest) ProtoMessage() {}
 
 func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +5032,7 @@ func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesRequest.ProtoReflect.Descriptor instead.
 func (*RankSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RankSamplesRequest) GetTimeMs() int64 {
@@ -5006,7 +5079,7 @@ type RankSamplesResponse struct {
 
 func (x *RankSamplesResponse) Reset() {
 	*x = RankSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5018,7 +5091,7 @@ func (x *RankSamplesResponse) String() string {
 func (*RankSamplesResponse) ProtoMessage() {}
 
 func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5031,7 +5104,7 @@ func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesResponse.ProtoReflect.Descriptor instead.
 func (*RankSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RankSamplesResponse) GetClockOffset() int64 {
@@ -5071,7 +5144,7 @@ type SampleRanking struct {
 
 func (x *SampleRanking) Reset() {
 	*x = SampleRanking{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5156,7 @@ func (x *SampleRanking) String() string {
 func (*SampleRanking) ProtoMessage() {}
 
 func (x *SampleRanking) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5169,7 @@ func (x *SampleRanking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleRanking.ProtoReflect.Descriptor instead.
 func (*SampleRanking) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SampleRanking) GetSeries() []*RankedSeries {
@@ -5117,7 +5190,7 @@ type RankedSeries struct {
 
 func (x *RankedSeries) Reset() {
 	*x = RankedSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5129,7 +5202,7 @@ func (x *RankedSeries) String() string {
 func (*RankedSeries) ProtoMessage() {}
 
 func (x *RankedSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5142,7 +5215,7 @@ func (x *RankedSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankedSeries.ProtoReflect.Descriptor instead.
 func (*RankedSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RankedSeries) GetKey() *SampleKey {
@@ -5175,7 +5248,7 @@ type ReadSamplesRequest struct {
 
 func (x *ReadSamplesRequest) Reset() {
 	*x = ReadSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5187,7 +5260,7 @@ func (x *ReadSamplesRequest) String() string {
 func (*ReadSamplesRequest) ProtoMessage() {}
 
 func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5200,7 +5273,7 @@ func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesRequest.ProtoReflect.Descriptor instead.
 func (*ReadSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReadSamplesRequest) GetLastTick() int64 {
@@ -5259,7 +5332,7 @@ type SampleSelection struct {
 
 func (x *SampleSelection) Reset() {
 	*x = SampleSelection{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5344,7 @@ func (x *SampleSelection) String() string {
 func (*SampleSelection) ProtoMessage() {}
 
 func (x *SampleSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5357,7 @@ func (x *SampleSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSelection.ProtoReflect.Descriptor instead.
 func (*SampleSelection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SampleSelection) GetField() string {
@@ -5320,7 +5393,7 @@ type ReadSamplesResponse struct {
 
 func (x *ReadSamplesResponse) Reset() {
 	*x = ReadSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5405,7 @@ func (x *ReadSamplesResponse) String() string {
 func (*ReadSamplesResponse) ProtoMessage() {}
 
 func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5418,7 @@ func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesResponse.ProtoReflect.Descriptor instead.
 func (*ReadSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReadSamplesResponse) GetSeconds() []float32 {
@@ -5373,7 +5446,7 @@ type SampleResult struct {
 
 func (x *SampleResult) Reset() {
 	*x = SampleResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5385,7 +5458,7 @@ func (x *SampleResult) String() string {
 func (*SampleResult) ProtoMessage() {}
 
 func (x *SampleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5398,7 +5471,7 @@ func (x *SampleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleResult.ProtoReflect.Descriptor instead.
 func (*SampleResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SampleResult) GetSeries() []*SampleSeries {
@@ -5428,7 +5501,7 @@ type SampleSeries struct {
 
 func (x *SampleSeries) Reset() {
 	*x = SampleSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5440,7 +5513,7 @@ func (x *SampleSeries) String() string {
 func (*SampleSeries) ProtoMessage() {}
 
 func (x *SampleSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5453,7 +5526,7 @@ func (x *SampleSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSeries.ProtoReflect.Descriptor instead.
 func (*SampleSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SampleSeries) GetKey() *SampleKey {
@@ -5489,7 +5562,7 @@ type SampleColumn struct {
 
 func (x *SampleColumn) Reset() {
 	*x = SampleColumn{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5501,7 +5574,7 @@ func (x *SampleColumn) String() string {
 func (*SampleColumn) ProtoMessage() {}
 
 func (x *SampleColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5514,7 +5587,7 @@ func (x *SampleColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleColumn.ProtoReflect.Descriptor instead.
 func (*SampleColumn) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SampleColumn) GetIndex() int32 {
@@ -5539,7 +5612,7 @@ type GetTopicRatesRequest struct {
 
 func (x *GetTopicRatesRequest) Reset() {
 	*x = GetTopicRatesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5551,7 +5624,7 @@ func (x *GetTopicRatesRequest) String() string {
 func (*GetTopicRatesRequest) ProtoMessage() {}
 
 func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5564,7 +5637,7 @@ func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
 }
 
 // GetTopicRatesResponse lists the topics with recent traffic on a node. All lists have the same length.
@@ -5584,7 +5657,7 @@ type GetTopicRatesResponse struct {
 
 func (x *GetTopicRatesResponse) Reset() {
 	*x = GetTopicRatesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5596,7 +5669,7 @@ func (x *GetTopicRatesResponse) String() string {
 func (*GetTopicRatesResponse) ProtoMessage() {}
 
 func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5609,7 +5682,7 @@ func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetTopicRatesResponse) GetSeconds() float32 {
@@ -5666,7 +5739,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5678,7 +5751,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5691,7 +5764,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *HandOverRequest) GetShard() uint32 {
@@ -5719,7 +5792,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5731,7 +5804,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5744,7 +5817,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *HandOverResponse) GetTerm() uint64 {
@@ -5764,7 +5837,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +5849,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +5862,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetLoadRequest) GetWindowMs() int64 {
@@ -5814,7 +5887,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +5899,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +5912,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetLoadResponse) GetNode() *v11.NodeLoad {
@@ -5882,7 +5955,7 @@ type GetMirrorStatusRequest struct {
 
 func (x *GetMirrorStatusRequest) Reset() {
 	*x = GetMirrorStatusRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5894,7 +5967,7 @@ func (x *GetMirrorStatusRequest) String() string {
 func (*GetMirrorStatusRequest) ProtoMessage() {}
 
 func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5907,7 +5980,7 @@ func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetMirrorStatusRequest) GetRequest() *v11.GetMirrorRequest {
@@ -5934,7 +6007,7 @@ type GetMirrorStatusResponse struct {
 
 func (x *GetMirrorStatusResponse) Reset() {
 	*x = GetMirrorStatusResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5946,7 +6019,7 @@ func (x *GetMirrorStatusResponse) String() string {
 func (*GetMirrorStatusResponse) ProtoMessage() {}
 
 func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5959,7 +6032,7 @@ func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetMirrorStatusResponse) GetStatus() *v11.GetMirrorResponse {
@@ -5978,7 +6051,7 @@ type CopyMirrorSchemasRequest struct {
 
 func (x *CopyMirrorSchemasRequest) Reset() {
 	*x = CopyMirrorSchemasRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5990,7 +6063,7 @@ func (x *CopyMirrorSchemasRequest) String() string {
 func (*CopyMirrorSchemasRequest) ProtoMessage() {}
 
 func (x *CopyMirrorSchemasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6003,7 +6076,7 @@ func (x *CopyMirrorSchemasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyMirrorSchemasRequest.ProtoReflect.Descriptor instead.
 func (*CopyMirrorSchemasRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
 }
 
 // CopyMirrorSchemasResponse confirms the copy.
@@ -6015,7 +6088,7 @@ type CopyMirrorSchemasResponse struct {
 
 func (x *CopyMirrorSchemasResponse) Reset() {
 	*x = CopyMirrorSchemasResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6100,7 @@ func (x *CopyMirrorSchemasResponse) String() string {
 func (*CopyMirrorSchemasResponse) ProtoMessage() {}
 
 func (x *CopyMirrorSchemasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6113,7 @@ func (x *CopyMirrorSchemasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyMirrorSchemasResponse.ProtoReflect.Descriptor instead.
 func (*CopyMirrorSchemasResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{97}
 }
 
 // GetMirrorErrorsRequest identifies a mirror.
@@ -6056,7 +6129,7 @@ type GetMirrorErrorsRequest struct {
 
 func (x *GetMirrorErrorsRequest) Reset() {
 	*x = GetMirrorErrorsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6068,7 +6141,7 @@ func (x *GetMirrorErrorsRequest) String() string {
 func (*GetMirrorErrorsRequest) ProtoMessage() {}
 
 func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6081,7 +6154,7 @@ func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{97}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetMirrorErrorsRequest) GetMirrorId() string {
@@ -6116,7 +6189,7 @@ type GetMirrorErrorsResponse struct {
 
 func (x *GetMirrorErrorsResponse) Reset() {
 	*x = GetMirrorErrorsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +6201,7 @@ func (x *GetMirrorErrorsResponse) String() string {
 func (*GetMirrorErrorsResponse) ProtoMessage() {}
 
 func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +6214,7 @@ func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{98}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GetMirrorErrorsResponse) GetTopics() map[string]string {
@@ -6181,7 +6254,7 @@ type GetBalancePlanRequest struct {
 
 func (x *GetBalancePlanRequest) Reset() {
 	*x = GetBalancePlanRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6266,7 @@ func (x *GetBalancePlanRequest) String() string {
 func (*GetBalancePlanRequest) ProtoMessage() {}
 
 func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6279,7 @@ func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanRequest.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{99}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{100}
 }
 
 // GetBalancePlanResponse is the balancer's view of the cluster.
@@ -6219,7 +6292,7 @@ type GetBalancePlanResponse struct {
 
 func (x *GetBalancePlanResponse) Reset() {
 	*x = GetBalancePlanResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6231,7 +6304,7 @@ func (x *GetBalancePlanResponse) String() string {
 func (*GetBalancePlanResponse) ProtoMessage() {}
 
 func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6244,7 +6317,7 @@ func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanResponse.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{100}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetBalancePlanResponse) GetBalance() *v11.GetBalanceResponse {
@@ -6557,10 +6630,11 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\breplicas\x18\x01 \x03(\v26.streamhouse.node.v1.GetReplicasResponse.ReplicasEntryR\breplicas\x1ad\n" +
 	"\rReplicasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12=\n" +
-	"\x05value\x18\x02 \x01(\v2'.streamhouse.node.v1.GetReplicaResponseR\x05value:\x028\x01\"\x12\n" +
-	"\x10GetEventsRequest\"G\n" +
+	"\x05value\x18\x02 \x01(\v2'.streamhouse.node.v1.GetReplicaResponseR\x05value:\x028\x01\"=\n" +
+	"\x10GetEventsRequest\x12)\n" +
+	"\x10checks_resources\x18\x01 \x01(\bR\x0fchecksResources\"G\n" +
 	"\x11GetEventsResponse\x122\n" +
-	"\x06events\x18\x01 \x03(\v2\x1a.streamhouse.node.v1.EventR\x06events\"\xa9\x02\n" +
+	"\x06events\x18\x01 \x03(\v2\x1a.streamhouse.node.v1.EventR\x06events\"\xeb\x02\n" +
 	"\x05Event\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1a\n" +
@@ -6572,7 +6646,11 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x03key\x18\b \x01(\tR\x03key\x129\n" +
 	"\belection\x18\t \x01(\v2\x1d.streamhouse.node.v1.ElectionR\belection\x12)\n" +
 	"\x10transactional_id\x18\n" +
-	" \x01(\tR\x0ftransactionalId\"\x91\x01\n" +
+	" \x01(\tR\x0ftransactionalId\x12@\n" +
+	"\tresources\x18\v \x03(\v2\".streamhouse.node.v1.EventResourceR\tresources\"7\n" +
+	"\rEventResource\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\fR\x04name\"\x91\x01\n" +
 	"\bElection\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1a\n" +
@@ -6789,7 +6867,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -6858,89 +6936,90 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*GetEventsRequest)(nil),           // 64: streamhouse.node.v1.GetEventsRequest
 	(*GetEventsResponse)(nil),          // 65: streamhouse.node.v1.GetEventsResponse
 	(*Event)(nil),                      // 66: streamhouse.node.v1.Event
-	(*Election)(nil),                   // 67: streamhouse.node.v1.Election
-	(*DigestLogRequest)(nil),           // 68: streamhouse.node.v1.DigestLogRequest
-	(*DigestLogResponse)(nil),          // 69: streamhouse.node.v1.DigestLogResponse
-	(*Server)(nil),                     // 70: streamhouse.node.v1.Server
-	(*ChangeMembershipRequest)(nil),    // 71: streamhouse.node.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),   // 72: streamhouse.node.v1.ChangeMembershipResponse
-	(*TransferLeadershipRequest)(nil),  // 73: streamhouse.node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 74: streamhouse.node.v1.TransferLeadershipResponse
-	(*ForwardKafkaRequest)(nil),        // 75: streamhouse.node.v1.ForwardKafkaRequest
-	(*ForwardKafkaResponse)(nil),       // 76: streamhouse.node.v1.ForwardKafkaResponse
-	(*SampleKey)(nil),                  // 77: streamhouse.node.v1.SampleKey
-	(*RankSamplesRequest)(nil),         // 78: streamhouse.node.v1.RankSamplesRequest
-	(*RankSamplesResponse)(nil),        // 79: streamhouse.node.v1.RankSamplesResponse
-	(*SampleRanking)(nil),              // 80: streamhouse.node.v1.SampleRanking
-	(*RankedSeries)(nil),               // 81: streamhouse.node.v1.RankedSeries
-	(*ReadSamplesRequest)(nil),         // 82: streamhouse.node.v1.ReadSamplesRequest
-	(*SampleSelection)(nil),            // 83: streamhouse.node.v1.SampleSelection
-	(*ReadSamplesResponse)(nil),        // 84: streamhouse.node.v1.ReadSamplesResponse
-	(*SampleResult)(nil),               // 85: streamhouse.node.v1.SampleResult
-	(*SampleSeries)(nil),               // 86: streamhouse.node.v1.SampleSeries
-	(*SampleColumn)(nil),               // 87: streamhouse.node.v1.SampleColumn
-	(*GetTopicRatesRequest)(nil),       // 88: streamhouse.node.v1.GetTopicRatesRequest
-	(*GetTopicRatesResponse)(nil),      // 89: streamhouse.node.v1.GetTopicRatesResponse
-	(*HandOverRequest)(nil),            // 90: streamhouse.node.v1.HandOverRequest
-	(*HandOverResponse)(nil),           // 91: streamhouse.node.v1.HandOverResponse
-	(*GetLoadRequest)(nil),             // 92: streamhouse.node.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),            // 93: streamhouse.node.v1.GetLoadResponse
-	(*GetMirrorStatusRequest)(nil),     // 94: streamhouse.node.v1.GetMirrorStatusRequest
-	(*GetMirrorStatusResponse)(nil),    // 95: streamhouse.node.v1.GetMirrorStatusResponse
-	(*CopyMirrorSchemasRequest)(nil),   // 96: streamhouse.node.v1.CopyMirrorSchemasRequest
-	(*CopyMirrorSchemasResponse)(nil),  // 97: streamhouse.node.v1.CopyMirrorSchemasResponse
-	(*GetMirrorErrorsRequest)(nil),     // 98: streamhouse.node.v1.GetMirrorErrorsRequest
-	(*GetMirrorErrorsResponse)(nil),    // 99: streamhouse.node.v1.GetMirrorErrorsResponse
-	(*GetBalancePlanRequest)(nil),      // 100: streamhouse.node.v1.GetBalancePlanRequest
-	(*GetBalancePlanResponse)(nil),     // 101: streamhouse.node.v1.GetBalancePlanResponse
-	nil,                                // 102: streamhouse.node.v1.JoinRequest.ListenersEntry
-	nil,                                // 103: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	nil,                                // 104: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	nil,                                // 105: streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
-	(*v1.TransactionRef)(nil),          // 106: streamhouse.meta.v1.TransactionRef
-	(*v1.TransactionCommand)(nil),      // 107: streamhouse.meta.v1.TransactionCommand
-	(*v1.TransactionMarker)(nil),       // 108: streamhouse.meta.v1.TransactionMarker
-	(*v1.ShardTransactionalId)(nil),    // 109: streamhouse.meta.v1.ShardTransactionalId
-	(*v1.GroupCopy)(nil),               // 110: streamhouse.meta.v1.GroupCopy
-	(*v11.NodeReport)(nil),             // 111: streamhouse.v1.NodeReport
-	(*v11.NodeLoad)(nil),               // 112: streamhouse.v1.NodeLoad
-	(*v11.ShardLoad)(nil),              // 113: streamhouse.v1.ShardLoad
-	(*v11.GetMirrorRequest)(nil),       // 114: streamhouse.v1.GetMirrorRequest
-	(*v11.GetMirrorResponse)(nil),      // 115: streamhouse.v1.GetMirrorResponse
-	(*v11.MirrorSpec)(nil),             // 116: streamhouse.v1.MirrorSpec
-	(*v11.GetBalanceResponse)(nil),     // 117: streamhouse.v1.GetBalanceResponse
-	(*PrepareQueueRequest)(nil),        // 118: streamhouse.node.v1.PrepareQueueRequest
-	(*GetQueueMembersRequest)(nil),     // 119: streamhouse.node.v1.GetQueueMembersRequest
-	(*GetQueuePartitionsRequest)(nil),  // 120: streamhouse.node.v1.GetQueuePartitionsRequest
-	(*GetUnsettledRequest)(nil),        // 121: streamhouse.node.v1.GetUnsettledRequest
-	(*LockRecordsRequest)(nil),         // 122: streamhouse.node.v1.LockRecordsRequest
-	(*AwaitRecordsRequest)(nil),        // 123: streamhouse.node.v1.AwaitRecordsRequest
-	(*SettleRecordsRequest)(nil),       // 124: streamhouse.node.v1.SettleRecordsRequest
-	(*RefundRecordsRequest)(nil),       // 125: streamhouse.node.v1.RefundRecordsRequest
-	(*RequeueRecordsRequest)(nil),      // 126: streamhouse.node.v1.RequeueRecordsRequest
-	(*GetMemberRiskRequest)(nil),       // 127: streamhouse.node.v1.GetMemberRiskRequest
-	(*PrepareQueueResponse)(nil),       // 128: streamhouse.node.v1.PrepareQueueResponse
-	(*GetQueueMembersResponse)(nil),    // 129: streamhouse.node.v1.GetQueueMembersResponse
-	(*GetQueuePartitionsResponse)(nil), // 130: streamhouse.node.v1.GetQueuePartitionsResponse
-	(*GetUnsettledResponse)(nil),       // 131: streamhouse.node.v1.GetUnsettledResponse
-	(*LockRecordsResponse)(nil),        // 132: streamhouse.node.v1.LockRecordsResponse
-	(*AwaitRecordsResponse)(nil),       // 133: streamhouse.node.v1.AwaitRecordsResponse
-	(*SettleRecordsResponse)(nil),      // 134: streamhouse.node.v1.SettleRecordsResponse
-	(*RefundRecordsResponse)(nil),      // 135: streamhouse.node.v1.RefundRecordsResponse
-	(*RequeueRecordsResponse)(nil),     // 136: streamhouse.node.v1.RequeueRecordsResponse
-	(*GetMemberRiskResponse)(nil),      // 137: streamhouse.node.v1.GetMemberRiskResponse
+	(*EventResource)(nil),              // 67: streamhouse.node.v1.EventResource
+	(*Election)(nil),                   // 68: streamhouse.node.v1.Election
+	(*DigestLogRequest)(nil),           // 69: streamhouse.node.v1.DigestLogRequest
+	(*DigestLogResponse)(nil),          // 70: streamhouse.node.v1.DigestLogResponse
+	(*Server)(nil),                     // 71: streamhouse.node.v1.Server
+	(*ChangeMembershipRequest)(nil),    // 72: streamhouse.node.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 73: streamhouse.node.v1.ChangeMembershipResponse
+	(*TransferLeadershipRequest)(nil),  // 74: streamhouse.node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 75: streamhouse.node.v1.TransferLeadershipResponse
+	(*ForwardKafkaRequest)(nil),        // 76: streamhouse.node.v1.ForwardKafkaRequest
+	(*ForwardKafkaResponse)(nil),       // 77: streamhouse.node.v1.ForwardKafkaResponse
+	(*SampleKey)(nil),                  // 78: streamhouse.node.v1.SampleKey
+	(*RankSamplesRequest)(nil),         // 79: streamhouse.node.v1.RankSamplesRequest
+	(*RankSamplesResponse)(nil),        // 80: streamhouse.node.v1.RankSamplesResponse
+	(*SampleRanking)(nil),              // 81: streamhouse.node.v1.SampleRanking
+	(*RankedSeries)(nil),               // 82: streamhouse.node.v1.RankedSeries
+	(*ReadSamplesRequest)(nil),         // 83: streamhouse.node.v1.ReadSamplesRequest
+	(*SampleSelection)(nil),            // 84: streamhouse.node.v1.SampleSelection
+	(*ReadSamplesResponse)(nil),        // 85: streamhouse.node.v1.ReadSamplesResponse
+	(*SampleResult)(nil),               // 86: streamhouse.node.v1.SampleResult
+	(*SampleSeries)(nil),               // 87: streamhouse.node.v1.SampleSeries
+	(*SampleColumn)(nil),               // 88: streamhouse.node.v1.SampleColumn
+	(*GetTopicRatesRequest)(nil),       // 89: streamhouse.node.v1.GetTopicRatesRequest
+	(*GetTopicRatesResponse)(nil),      // 90: streamhouse.node.v1.GetTopicRatesResponse
+	(*HandOverRequest)(nil),            // 91: streamhouse.node.v1.HandOverRequest
+	(*HandOverResponse)(nil),           // 92: streamhouse.node.v1.HandOverResponse
+	(*GetLoadRequest)(nil),             // 93: streamhouse.node.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),            // 94: streamhouse.node.v1.GetLoadResponse
+	(*GetMirrorStatusRequest)(nil),     // 95: streamhouse.node.v1.GetMirrorStatusRequest
+	(*GetMirrorStatusResponse)(nil),    // 96: streamhouse.node.v1.GetMirrorStatusResponse
+	(*CopyMirrorSchemasRequest)(nil),   // 97: streamhouse.node.v1.CopyMirrorSchemasRequest
+	(*CopyMirrorSchemasResponse)(nil),  // 98: streamhouse.node.v1.CopyMirrorSchemasResponse
+	(*GetMirrorErrorsRequest)(nil),     // 99: streamhouse.node.v1.GetMirrorErrorsRequest
+	(*GetMirrorErrorsResponse)(nil),    // 100: streamhouse.node.v1.GetMirrorErrorsResponse
+	(*GetBalancePlanRequest)(nil),      // 101: streamhouse.node.v1.GetBalancePlanRequest
+	(*GetBalancePlanResponse)(nil),     // 102: streamhouse.node.v1.GetBalancePlanResponse
+	nil,                                // 103: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 104: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	nil,                                // 105: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	nil,                                // 106: streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	(*v1.TransactionRef)(nil),          // 107: streamhouse.meta.v1.TransactionRef
+	(*v1.TransactionCommand)(nil),      // 108: streamhouse.meta.v1.TransactionCommand
+	(*v1.TransactionMarker)(nil),       // 109: streamhouse.meta.v1.TransactionMarker
+	(*v1.ShardTransactionalId)(nil),    // 110: streamhouse.meta.v1.ShardTransactionalId
+	(*v1.GroupCopy)(nil),               // 111: streamhouse.meta.v1.GroupCopy
+	(*v11.NodeReport)(nil),             // 112: streamhouse.v1.NodeReport
+	(*v11.NodeLoad)(nil),               // 113: streamhouse.v1.NodeLoad
+	(*v11.ShardLoad)(nil),              // 114: streamhouse.v1.ShardLoad
+	(*v11.GetMirrorRequest)(nil),       // 115: streamhouse.v1.GetMirrorRequest
+	(*v11.GetMirrorResponse)(nil),      // 116: streamhouse.v1.GetMirrorResponse
+	(*v11.MirrorSpec)(nil),             // 117: streamhouse.v1.MirrorSpec
+	(*v11.GetBalanceResponse)(nil),     // 118: streamhouse.v1.GetBalanceResponse
+	(*PrepareQueueRequest)(nil),        // 119: streamhouse.node.v1.PrepareQueueRequest
+	(*GetQueueMembersRequest)(nil),     // 120: streamhouse.node.v1.GetQueueMembersRequest
+	(*GetQueuePartitionsRequest)(nil),  // 121: streamhouse.node.v1.GetQueuePartitionsRequest
+	(*GetUnsettledRequest)(nil),        // 122: streamhouse.node.v1.GetUnsettledRequest
+	(*LockRecordsRequest)(nil),         // 123: streamhouse.node.v1.LockRecordsRequest
+	(*AwaitRecordsRequest)(nil),        // 124: streamhouse.node.v1.AwaitRecordsRequest
+	(*SettleRecordsRequest)(nil),       // 125: streamhouse.node.v1.SettleRecordsRequest
+	(*RefundRecordsRequest)(nil),       // 126: streamhouse.node.v1.RefundRecordsRequest
+	(*RequeueRecordsRequest)(nil),      // 127: streamhouse.node.v1.RequeueRecordsRequest
+	(*GetMemberRiskRequest)(nil),       // 128: streamhouse.node.v1.GetMemberRiskRequest
+	(*PrepareQueueResponse)(nil),       // 129: streamhouse.node.v1.PrepareQueueResponse
+	(*GetQueueMembersResponse)(nil),    // 130: streamhouse.node.v1.GetQueueMembersResponse
+	(*GetQueuePartitionsResponse)(nil), // 131: streamhouse.node.v1.GetQueuePartitionsResponse
+	(*GetUnsettledResponse)(nil),       // 132: streamhouse.node.v1.GetUnsettledResponse
+	(*LockRecordsResponse)(nil),        // 133: streamhouse.node.v1.LockRecordsResponse
+	(*AwaitRecordsResponse)(nil),       // 134: streamhouse.node.v1.AwaitRecordsResponse
+	(*SettleRecordsResponse)(nil),      // 135: streamhouse.node.v1.SettleRecordsResponse
+	(*RefundRecordsResponse)(nil),      // 136: streamhouse.node.v1.RefundRecordsResponse
+	(*RequeueRecordsResponse)(nil),     // 137: streamhouse.node.v1.RequeueRecordsResponse
+	(*GetMemberRiskResponse)(nil),      // 138: streamhouse.node.v1.GetMemberRiskResponse
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	102, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	103, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,   // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
-	106, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	107, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
+	107, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	108, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
 	8,   // 4: streamhouse.node.v1.RunTransactionRequest.writes:type_name -> streamhouse.node.v1.PartitionBatch
-	106, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	108, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
-	109, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	107, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	109, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
+	110, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
 	17,  // 8: streamhouse.node.v1.GetTransactionsResponse.parts:type_name -> streamhouse.node.v1.OpenPart
-	106, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	107, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
 	19,  // 10: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	22,  // 11: streamhouse.node.v1.GetHighWatermarkResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	28,  // 12: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
@@ -6951,142 +7030,143 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	34,  // 17: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	34,  // 18: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	44,  // 19: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
-	110, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	111, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
 	46,  // 21: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
 	48,  // 22: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
 	51,  // 23: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
 	52,  // 24: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
 	55,  // 25: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
 	56,  // 26: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	111, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	112, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
 	59,  // 28: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	70,  // 29: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	103, // 30: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	71,  // 29: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	104, // 30: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
 	66,  // 31: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
-	67,  // 32: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
-	59,  // 33: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	59,  // 34: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,   // 35: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	59,  // 36: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	80,  // 37: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
-	81,  // 38: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
-	77,  // 39: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	83,  // 40: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
-	77,  // 41: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
-	85,  // 42: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
-	86,  // 43: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
-	77,  // 44: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	87,  // 45: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	112, // 46: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
-	113, // 47: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
-	114, // 48: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
-	115, // 49: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
-	116, // 50: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
-	104, // 51: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	105, // 52: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
-	117, // 53: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
-	61,  // 54: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,   // 55: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,   // 56: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,   // 57: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,   // 58: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	20,  // 59: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	26,  // 60: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	24,  // 61: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
-	29,  // 62: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	31,  // 63: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	33,  // 64: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	36,  // 65: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	38,  // 66: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	40,  // 67: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	42,  // 68: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
-	45,  // 69: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	49,  // 70: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	53,  // 71: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	75,  // 72: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	118, // 73: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
-	119, // 74: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
-	120, // 75: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
-	121, // 76: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
-	9,   // 77: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
-	11,  // 78: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
-	13,  // 79: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
-	15,  // 80: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
-	90,  // 81: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
-	92,  // 82: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
-	100, // 83: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
-	94,  // 84: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
-	98,  // 85: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
-	96,  // 86: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
-	122, // 87: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
-	123, // 88: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
-	124, // 89: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
-	125, // 90: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
-	126, // 91: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
-	127, // 92: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
-	57,  // 93: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	60,  // 94: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	62,  // 95: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	64,  // 96: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	68,  // 97: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	71,  // 98: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	73,  // 99: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	78,  // 100: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	82,  // 101: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	88,  // 102: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,   // 103: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,   // 104: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,   // 105: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	18,  // 106: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	21,  // 107: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	27,  // 108: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	25,  // 109: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
-	30,  // 110: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	32,  // 111: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	35,  // 112: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	37,  // 113: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	39,  // 114: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	41,  // 115: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	43,  // 116: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
-	47,  // 117: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	50,  // 118: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	54,  // 119: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	76,  // 120: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	128, // 121: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
-	129, // 122: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
-	130, // 123: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
-	131, // 124: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
-	10,  // 125: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
-	12,  // 126: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
-	14,  // 127: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
-	16,  // 128: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
-	91,  // 129: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
-	93,  // 130: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
-	101, // 131: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
-	95,  // 132: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
-	99,  // 133: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
-	97,  // 134: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
-	132, // 135: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
-	133, // 136: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
-	134, // 137: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
-	135, // 138: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
-	136, // 139: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
-	137, // 140: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
-	58,  // 141: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	61,  // 142: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	63,  // 143: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	65,  // 144: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	69,  // 145: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	72,  // 146: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	74,  // 147: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	79,  // 148: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	84,  // 149: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	89,  // 150: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	103, // [103:151] is the sub-list for method output_type
-	55,  // [55:103] is the sub-list for method input_type
-	55,  // [55:55] is the sub-list for extension type_name
-	55,  // [55:55] is the sub-list for extension extendee
-	0,   // [0:55] is the sub-list for field type_name
+	68,  // 32: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
+	67,  // 33: streamhouse.node.v1.Event.resources:type_name -> streamhouse.node.v1.EventResource
+	59,  // 34: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	59,  // 35: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,   // 36: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	59,  // 37: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	81,  // 38: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
+	82,  // 39: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
+	78,  // 40: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	84,  // 41: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
+	78,  // 42: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
+	86,  // 43: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
+	87,  // 44: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
+	78,  // 45: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	88,  // 46: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
+	113, // 47: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
+	114, // 48: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
+	115, // 49: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
+	116, // 50: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
+	117, // 51: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
+	105, // 52: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	106, // 53: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	118, // 54: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
+	61,  // 55: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,   // 56: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,   // 57: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,   // 58: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,   // 59: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	20,  // 60: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	26,  // 61: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	24,  // 62: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
+	29,  // 63: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	31,  // 64: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	33,  // 65: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	36,  // 66: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	38,  // 67: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	40,  // 68: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	42,  // 69: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
+	45,  // 70: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	49,  // 71: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	53,  // 72: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	76,  // 73: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	119, // 74: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
+	120, // 75: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
+	121, // 76: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
+	122, // 77: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
+	9,   // 78: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
+	11,  // 79: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
+	13,  // 80: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
+	15,  // 81: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
+	91,  // 82: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
+	93,  // 83: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
+	101, // 84: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
+	95,  // 85: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
+	99,  // 86: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
+	97,  // 87: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
+	123, // 88: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
+	124, // 89: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
+	125, // 90: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
+	126, // 91: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
+	127, // 92: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
+	128, // 93: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
+	57,  // 94: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	60,  // 95: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	62,  // 96: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	64,  // 97: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	69,  // 98: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	72,  // 99: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	74,  // 100: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	79,  // 101: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	83,  // 102: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	89,  // 103: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,   // 104: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,   // 105: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,   // 106: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	18,  // 107: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	21,  // 108: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	27,  // 109: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	25,  // 110: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
+	30,  // 111: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	32,  // 112: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	35,  // 113: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	37,  // 114: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	39,  // 115: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	41,  // 116: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	43,  // 117: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
+	47,  // 118: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	50,  // 119: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	54,  // 120: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	77,  // 121: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	129, // 122: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
+	130, // 123: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
+	131, // 124: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
+	132, // 125: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
+	10,  // 126: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12,  // 127: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14,  // 128: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	16,  // 129: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
+	92,  // 130: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
+	94,  // 131: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
+	102, // 132: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
+	96,  // 133: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
+	100, // 134: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
+	98,  // 135: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
+	133, // 136: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
+	134, // 137: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
+	135, // 138: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
+	136, // 139: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
+	137, // 140: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
+	138, // 141: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
+	58,  // 142: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	61,  // 143: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	63,  // 144: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	65,  // 145: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	70,  // 146: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	73,  // 147: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	75,  // 148: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	80,  // 149: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	85,  // 150: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	90,  // 151: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	104, // [104:152] is the sub-list for method output_type
+	56,  // [56:104] is the sub-list for method input_type
+	56,  // [56:56] is the sub-list for extension type_name
+	56,  // [56:56] is the sub-list for extension extendee
+	0,   // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -7104,7 +7184,7 @@ func file_streamhouse_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   105,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
