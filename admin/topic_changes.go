@@ -285,6 +285,12 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 		}
 		auditSuffix = ", enable compaction"
 	}
+	if r.ValidateOnly { // Otherwise, Apply checks the protection.
+		alterable := func(v *fsm.View, t *fsm.Topic) error { return v.CheckAlterable(t, command.GetAlterTopic()) }
+		if err := r.Check(ctx, t, alterable); err != nil {
+			return nil, err
+		}
+	}
 	err = r.add(ctx, i, int(c.Partitions)-t.NumPartitions(), command, func(err error) error {
 		return r.a.auth.AuditChange(ctx, err, "alter topic %s: partitions %d, set %v, unset %v%s", c.Name, c.Partitions, config, c.Unset, auditSuffix)
 	})

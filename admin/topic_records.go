@@ -46,7 +46,11 @@ type trim struct {
 }
 
 func (a *Topics) planTrim(ctx context.Context, ref locate.PartitionRef, before int64) (trim, error) {
-	if err := a.locator.NewTopicFinder().CheckNotMirrored(ctx, ref.Topic); err != nil {
+	finder := a.locator.NewTopicFinder()
+	if err := finder.CheckNotMirrored(ctx, ref.Topic); err != nil {
+		return trim{}, err
+	}
+	if err := finder.Check(ctx, ref.Topic, (*fsm.View).CheckTrimmable); err != nil {
 		return trim{}, err
 	}
 	end, err := a.router.HighWatermark(ctx, ref.Partition)
@@ -89,7 +93,9 @@ func (a *Topics) applyTrim(ctx context.Context, t trim, uploadTimeout time.Durat
 	}
 	// Propose the change even if it seems unnecessary: this node's view may still show a previous topic of the same
 	// name.
-	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.TrimPartition{PartitionId: p.ID, LogStartOffset: before, TimeMs: time.Now().UnixMilli()}))
+	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.TrimPartition{
+		PartitionId: p.ID, LogStartOffset: before, TimeMs: time.Now().UnixMilli(), Requested: true,
+	}))
 	err = a.auth.AuditChange(ctx, err, "delete the records of topic %s, partition %d, below offset %d", t.ref.Topic.Name, p.Number, before)
 	if err != nil {
 		return 0, err

@@ -33,6 +33,9 @@ const (
 	ErrPartitionNotFound Reason = "PARTITION_NOT_FOUND"
 	// ErrTopicExists means that a topic with this name already exists.
 	ErrTopicExists Reason = "TOPIC_EXISTS"
+	// ErrTopicProtected means that the topic has the config deletion.protection.enable, and that the request could
+	// delete the topic or its records.
+	ErrTopicProtected Reason = "TOPIC_PROTECTED"
 	// ErrNodeNotFound means that the cluster has no node with this ID.
 	ErrNodeNotFound Reason = "NODE_NOT_FOUND"
 	// ErrWrongCluster means that an address leads to a node of another cluster. See [Config].ClusterID.

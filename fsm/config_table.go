@@ -25,6 +25,8 @@ const (
 	ConfigDeadLetters = "errors.deadletterqueue.group.enable"
 	// ConfigQueueRetentionMs replaces a lower retention.ms for the records that wait in a queue.
 	ConfigQueueRetentionMs = "queue.retention.ms"
+	// ConfigDeletionProtection rejects the requests that could delete the topic or its records.
+	ConfigDeletionProtection = "deletion.protection.enable"
 	// The remaining keys control compaction. CompactionConfig describes them.
 	ConfigMinDirtyRatio    = "min.cleanable.dirty.ratio"
 	ConfigMinCompactionLag = "min.compaction.lag.ms"
@@ -74,6 +76,11 @@ var topicConfigs = []TopicConfig{
 		Description: "With delete, retention applies. With compact, every record needs a key, and the older values of each key are removed.",
 		values:      oneOf("delete", "compact", "compact,delete", "delete,compact"), kafkaValues: parseCleanupPolicy,
 	},
+	{
+		Key: ConfigDeletionProtection, Type: BoolConfig, Default: "false", extension: true,
+		Description: "Whether to reject the deletion of the topic, a trim, and a config change that can delete records.",
+		values:      parseBoolean,
+	},
 
 	// The configs of compaction accept every value of their types, because a release did.
 	{
@@ -92,7 +99,7 @@ var topicConfigs = []TopicConfig{
 		usable:      between(1, math.MaxInt64),
 	},
 	{
-		Key: ConfigDeleteRetention, Type: LongConfig, Default: "86400000", Synonym: "log.cleaner.delete.retention.ms",
+		Key: ConfigDeleteRetention, Type: LongConfig, Default: strconv.Itoa(defaultDeleteRetentionMs), Synonym: "log.cleaner.delete.retention.ms",
 		Description: "How long a tombstone is retained after compaction has removed the older values of its key.",
 		usable:      between(0, math.MaxInt64),
 	},

@@ -19,9 +19,9 @@ func TestReleasedTopicConfigValuesStayAccepted(t *testing.T) {
 		"cleanup.policy":            {"delete", "compact", "compact,delete", "delete,compact"},
 		"min.cleanable.dirty.ratio": {"-1", "7", "NaN", "Inf", "1e-3"},
 		"message.timestamp.type":    {"CreateTime", "LogAppendTime"},
-		"conditional.append.enable": {"true", "false"},
 		"schema.validation":         {"off", "observe", "id", "payload"},
 
+		"conditional.append.enable deletion.protection.enable":                      {"true", "false"},
 		"message.timestamp.before.max.ms message.timestamp.after.max.ms":            {"0", "7d", largest},
 		"confluent.key.schema.validation confluent.value.schema.validation":         {"tRue", "false"},
 		"confluent.key.subject.name.strategy confluent.value.subject.name.strategy": {"TopicNameStrategy", "RecordNameStrategy", "TopicRecordNameStrategy"},

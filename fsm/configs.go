@@ -230,7 +230,8 @@ func (c EffectiveConfig) WaitingRetentionMs() int64 {
 	return max(c.RetentionMs, c.QueueRetentionMs)
 }
 
-// EffectiveConfig returns the topic's config with defaults.
+// EffectiveConfig returns the topic's config with defaults. Apply uses the retention limits for deletion protection, so
+// a change to them needs a feature level.
 func (t *Topic) EffectiveConfig() EffectiveConfig {
 	c := EffectiveConfig{
 		RetentionMs: defaultRetentionMs, RetentionBytes: Unlimited, TimestampBeforeMs: Unlimited, TimestampAfterMs: Unlimited,

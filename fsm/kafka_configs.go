@@ -115,6 +115,8 @@ func ConfigValueLevel(key, value string) uint32 {
 	switch {
 	case enablesValidation(key, value): // an older node would accept every record
 		return FeatureLevelSchemas
+	case key == ConfigDeletionProtection && value == "true": // an older node would apply the deletion
+		return FeatureLevelUndelete
 	case key == ConfigConditionalAppend && value == "true": // an older leader would ignore the header
 		return FeatureLevelTransactions
 	case value == "0" && (key == ConfigRetentionMs || key == ConfigRetentionBytes || key == ConfigMaxMessageBytes),

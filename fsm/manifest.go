@@ -138,6 +138,9 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 	if start <= known.LogStart {
 		return nil
 	}
+	if r := m.checkRequestedTrim(known, c); r != nil {
+		return r
+	}
 	if r := m.checkMirroredTrim(known, c); r != nil {
 		return r
 	}

@@ -196,6 +196,9 @@ func (m *mutation) addMirroredTopic(mr *Mirror, c *metav1.ChangeMirror) *Rejecti
 		if r != nil {
 			return r
 		}
+		if r := m.checkDeletable(old); r != nil {
+			return r
+		}
 		if old.Name != add.GetName() || old.Mirror.GetPhase() != PhaseCopying {
 			return wrongMirrorState("topic %s is %s, and cannot be replaced by a new copy of %s", old.Name, m.MirrorState(old), quoteShort(add.GetName()))
 		}

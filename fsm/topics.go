@@ -117,9 +117,6 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 	if err := acceptConfig(m.featureLevel, c.GetSetConfig()); err != nil {
 		return invalid("set_config", "%v", err)
 	}
-	t := *known
-	t.Config = make(map[string]string)
-	maps.Copy(t.Config, known.Config)
 	for _, key := range c.GetUnsetConfig() {
 		if err := acceptConfigKey(m.featureLevel, key); err != nil {
 			return invalid("unset_config", "%v", err)
@@ -127,26 +124,26 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 		if _, both := c.GetSetConfig()[key]; both {
 			return invalid("unset_config", "%s is also in set_config", key)
 		}
-		delete(t.Config, key)
 	}
-	maps.Copy(t.Config, c.GetSetConfig())
+	t := known.WithConfigsOf(c)
 	if r := m.checkConfigChecksum(c.GetConfigChecksum(), known.Config, t.Config); r != nil {
 		return r
 	}
 	if err := acceptConfig(m.featureLevel, t.Config); err != nil {
 		return invalid("set_config", "%v", err)
 	}
+	if r := m.checkAlterable(known, c); r != nil {
+		return r
+	}
 	if n := int64(c.GetPartitions()); n != 0 {
 		if n < int64(len(t.PartitionIDs)) || n > MaxPartitions {
 			return invalid("partitions", "got %d; must be between the current count %d and %d", n, len(t.PartitionIDs), MaxPartitions)
 		}
-		if r := m.addPartitions(&t, int(n)); r != nil {
+		if r := m.addPartitions(t, int(n)); r != nil {
 			return r
 		}
 	}
-	// A later change back to the compact policy is as explicit as enabling compaction.
-	t.CompactionHeld = t.CompactionHeld && t.hasCompactPolicy() && !c.GetEnableCompaction()
-	m.setTopic(&t)
+	m.setTopic(t)
 	m.result.TopicUuid = t.UUID[:]
 	return nil
 }
@@ -164,6 +161,9 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	}
 	if t.Name != c.GetName() {
 		return invalid("name", "the UUID belongs to topic %s", t.Name)
+	}
+	if r := m.checkDeletable(t); r != nil {
+		return r
 	}
 	if m.Copying(t) {
 		return reject(reason.TopicMirrored, "mirror %s copies topic %s; pause or promote the topic before deleting it", t.Mirror.GetMirror(), t.Name)

@@ -128,7 +128,12 @@ func (c *Controller) Reset(ctx context.Context, r *streamhousev1.ResetMirrorRequ
 	if err != nil {
 		return nil, err
 	}
-	if sel = sel.unpromoted(); len(sel.topics) == 0 {
+	protected := sel.where(sel.view.Protected)
+	switch sel = sel.unpromoted(); {
+	case len(sel.topics) > 0:
+	case len(protected.topics) > 0:
+		return nil, sel.view.CheckDeletable(protected.topics[0])
+	default:
 		return nil, allPromoted("reset")
 	}
 	changes, err := c.planReset(ctx, sel)

@@ -87,6 +87,18 @@ func TestOlderNodeAsksForAConfirmationInItsError(t *testing.T) {
 	require.False(t, awaitsConfirmation(nil, "old", "a"))
 }
 
+func TestCopiedProtectionStartsWithThePromotion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixtureAt(t, fsm.FeatureLevelUndelete)
+		f.addTopic("a", fsm.ConfigDeletionProtection+"=true")
+		f.start()
+		reset := &streamhousev1.ResetMirrorRequest{Name: "old", Topics: []string{"a"}}
+		require.NoError(t, errorOf(f.Reset(t.Context(), reset)))
+		f.promote(true, "a")
+		brokertest.RequireReason(t, reason.TopicProtected, errorOf(f.Reset(t.Context(), reset)))
+	})
+}
+
 func TestResetAndDeleteSpareWhatCannotBeCopiedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

@@ -93,6 +93,7 @@ var reasonCodes = map[reason.Reason]codes.Code{
 	reason.QueueFull:                codes.FailedPrecondition,
 	reason.AlreadySettled:           codes.FailedPrecondition,
 	reason.LockLost:                 codes.FailedPrecondition,
+	reason.TopicProtected:           codes.FailedPrecondition,
 }
 
 // retryDelays holds the RetryInfo delay for each reason that maps to RESOURCE_EXHAUSTED.

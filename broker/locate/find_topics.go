@@ -97,20 +97,26 @@ func (f *TopicFinder) Find(ctx context.Context, ref TopicRef) (*fsm.Topic, error
 	return nil, reason.New(reason.TopicNotFound, "topic with id %s does not exist", uuid.UUID(ref.ID))
 }
 
-// CheckNotMirrored returns an error if a topic is read-only. It waits for a barrier before it does, because the topic may
-// just have been promoted through another node.
+// CheckNotMirrored returns an error if a topic is read-only.
 func (f *TopicFinder) CheckNotMirrored(ctx context.Context, t *fsm.Topic) error {
-	if !t.Mirrored() {
+	return f.Check(ctx, t, func(_ *fsm.View, t *fsm.Topic) error { return t.CheckNotMirrored() })
+}
+
+// Check returns the error of check for a topic. Before it does, it waits for a barrier and checks again, because the
+// topic may just have been changed through another node, for example by a promotion.
+func (f *TopicFinder) Check(ctx context.Context, t *fsm.Topic, check func(*fsm.View, *fsm.Topic) error) error {
+	if check(f.l.meta.View(), t) == nil {
 		return nil
 	}
 	if err := f.barrier(ctx); err != nil {
 		return err
 	}
-	current, ok := f.l.meta.View().TopicByUUID(t.UUID)
+	view := f.l.meta.View()
+	current, ok := view.TopicByUUID(t.UUID)
 	if !ok {
 		return TopicNotFound(t.Name)
 	}
-	return current.CheckNotMirrored()
+	return check(view, current)
 }
 
 func (f *TopicFinder) barrier(ctx context.Context) error {

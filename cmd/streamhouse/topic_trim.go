@@ -177,7 +177,7 @@ func (p *trimJSON) execute(ctx context.Context, admin *client.Admin) error {
 
 // isRejectedTrim reports whether err means that a node did not accept the request, and thus deleted nothing.
 func isRejectedTrim(err error) bool {
-	return errors.Is(err, client.ErrTopicMirrored) || slices.Contains([]codes.Code{
+	return errors.Is(err, client.ErrTopicMirrored) || errors.Is(err, client.ErrTopicProtected) || slices.Contains([]codes.Code{
 		codes.InvalidArgument, codes.NotFound, codes.OutOfRange, codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied,
 	}, status.Code(err))
 }

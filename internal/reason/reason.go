@@ -84,6 +84,7 @@ const (
 	QueueFull                Reason = 70
 	AlreadySettled           Reason = 71
 	LockLost                 Reason = 72
+	TopicProtected           Reason = 73
 )
 
 var names = map[Reason]string{
@@ -160,6 +161,7 @@ var names = map[Reason]string{
 	QueueFull:                "QUEUE_FULL",
 	AlreadySettled:           "ALREADY_SETTLED",
 	LockLost:                 "LOCK_LOST",
+	TopicProtected:           "TOPIC_PROTECTED",
 }
 
 // String returns the name that clients see, such as "TOPIC_NOT_FOUND".

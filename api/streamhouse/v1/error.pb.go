@@ -178,6 +178,8 @@ const (
 	ErrorReason_ERROR_REASON_ALREADY_SETTLED ErrorReason = 71
 	// FAILED_PRECONDITION: the lock has expired or was released, or the queue was reset.
 	ErrorReason_ERROR_REASON_LOCK_LOST ErrorReason = 72
+	// FAILED_PRECONDITION: the topic has deletion.protection.enable, and the request could delete it or its records.
+	ErrorReason_ERROR_REASON_TOPIC_PROTECTED ErrorReason = 73
 )
 
 // Enum value maps for ErrorReason.
@@ -256,6 +258,7 @@ var (
 		70: "ERROR_REASON_QUEUE_FULL",
 		71: "ERROR_REASON_ALREADY_SETTLED",
 		72: "ERROR_REASON_LOCK_LOST",
+		73: "ERROR_REASON_TOPIC_PROTECTED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                 0,
@@ -331,6 +334,7 @@ var (
 		"ERROR_REASON_QUEUE_FULL":                  70,
 		"ERROR_REASON_ALREADY_SETTLED":             71,
 		"ERROR_REASON_LOCK_LOST":                   72,
+		"ERROR_REASON_TOPIC_PROTECTED":             73,
 	}
 )
 
@@ -445,7 +449,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xd8\x13\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xfa\x13\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -520,7 +524,8 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\x1dERROR_REASON_WRONG_GROUP_TYPE\x10E\x12\x1b\n" +
 	"\x17ERROR_REASON_QUEUE_FULL\x10F\x12 \n" +
 	"\x1cERROR_REASON_ALREADY_SETTLED\x10G\x12\x1a\n" +
-	"\x16ERROR_REASON_LOCK_LOST\x10HBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\x16ERROR_REASON_LOCK_LOST\x10H\x12 \n" +
+	"\x1cERROR_REASON_TOPIC_PROTECTED\x10IBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

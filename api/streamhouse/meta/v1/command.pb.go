@@ -2203,7 +2203,9 @@ type TrimPartition struct {
 	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// True if a mirror follows the log start offset of its source. The command is then rejected unless the topic is being
 	// copied. It is also rejected if records were copied, and it would pass their end or the mirror keeps them.
-	Mirrored      bool `protobuf:"varint,4,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	Mirrored bool `protobuf:"varint,4,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	// True if a client has requested the trim. The command is then rejected if the topic is protected.
+	Requested     bool `protobuf:"varint,5,opt,name=requested,proto3" json:"requested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2262,6 +2264,13 @@ func (x *TrimPartition) GetTimeMs() int64 {
 func (x *TrimPartition) GetMirrored() bool {
 	if x != nil {
 		return x.Mirrored
+	}
+	return false
+}
+
+func (x *TrimPartition) GetRequested() bool {
+	if x != nil {
+		return x.Requested
 	}
 	return false
 }
@@ -2957,12 +2966,13 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x10ExpireTombstones\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\x91\x01\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\xaf\x01\n" +
 	"\rTrimPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12(\n" +
 	"\x10log_start_offset\x18\x02 \x01(\x03R\x0elogStartOffset\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
-	"\bmirrored\x18\x04 \x01(\bR\bmirrored\"\x8c\x01\n" +
+	"\bmirrored\x18\x04 \x01(\bR\bmirrored\x12\x1c\n" +
+	"\trequested\x18\x05 \x01(\bR\trequested\"\x8c\x01\n" +
 	"\vDropObjects\x12\x18\n" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12J\n" +
