@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -33,8 +34,11 @@ type app struct {
 	style output.Style
 	// dial replaces TCP in tests that run on a virtual clock.
 	dial func(ctx context.Context, addr string) (net.Conn, error)
-	// started is set when a command starts to run. Any earlier error is a usage error.
-	started bool
+	// lookupTimeout is the constant of that name. Tests raise it, so that a slow machine still gives hints.
+	lookupTimeout time.Duration
+	// command and args are set when a command starts to run. Any earlier error is a usage error.
+	command *cobra.Command
+	args    []string
 	// logFormat and nodeID are set once the server's settings are loaded. errorLogged is set if the server has already
 	// logged the error that stopped it.
 	logFormat, nodeID string
@@ -49,7 +53,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer) *app {
-	return &app{stdin: stdin, stdout: output.Pipe{W: stdout}, stderr: stderr, style: output.StyleFor(stdout)}
+	return &app{stdin: stdin, stdout: output.Pipe{W: stdout}, stderr: stderr, style: output.StyleFor(stdout), lookupTimeout: lookupTimeout}
 }
 
 func (a *app) execute(ctx context.Context, args []string) int {
@@ -84,7 +88,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	}
 	_, isConfigErr := errors.AsType[*config.Error](err)
 	_, isUsageErr := errors.AsType[*usageError](err)
-	showUsage := isConfigErr || isUsageErr || !a.started
+	showUsage := isConfigErr || isUsageErr || a.command == nil
 	switch {
 	case a.errorLogged:
 	case path == serverPath && a.logsJSON(args):
@@ -185,7 +189,7 @@ func (a *app) newTable(titles ...string) *output.Rows {
 // runE adapts fn to cobra's RunE, and records that parsing of the command line has succeeded.
 func (a *app) runE(fn func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		a.started = true
+		a.command, a.args = cmd, args
 		return fn(cmd.Context(), cmd, args)
 	}
 }

@@ -65,8 +65,10 @@ func (c *connection) withFlags(cmd *cobra.Command) *cobra.Command {
 
 // open returns a client for the cluster.
 func (c *connection) open(a *app) (*client.Client, error) {
-	return c.openWithTimeout(a, min(c.timeout, maxRequestTimeout))
+	return c.openWithTimeout(a, c.requestTimeout())
 }
+
+func (c *connection) requestTimeout() time.Duration { return min(c.timeout, maxRequestTimeout) }
 
 func (c *connection) openWithTimeout(a *app, requestTimeout time.Duration) (*client.Client, error) {
 	t, err := c.resolve(a)
@@ -102,16 +104,24 @@ func socketPath(addr string) (string, bool) {
 	return strings.TrimPrefix(path, "//"), ok && portErr != nil
 }
 
-// withAdmin connects to the cluster and runs fn with a context that expires after --timeout.
-func (c *connection) withAdmin(ctx context.Context, a *app, fn func(context.Context, *client.Admin) error) error {
-	cl, err := c.open(a)
+// withClient connects to the cluster and runs fn. If fn fails because a name on the command line does not exist, the
+// error gets a hint.
+func (c *connection) withClient(ctx context.Context, a *app, requestTimeout time.Duration, fn func(*client.Client) error) error {
+	cl, err := c.openWithTimeout(a, requestTimeout)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = cl.Close() }() // all requests have completed
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return fn(ctx, client.NewAdmin(cl))
+	return a.withNameHints(ctx, client.NewAdmin(cl), fn(cl))
+}
+
+// withAdmin connects to the cluster and runs fn with a context that expires after --timeout.
+func (c *connection) withAdmin(ctx context.Context, a *app, fn func(context.Context, *client.Admin) error) error {
+	return c.withClient(ctx, a, c.requestTimeout(), func(cl *client.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+		return fn(ctx, client.NewAdmin(cl))
+	})
 }
 
 // adminCommand is the body of a command that only sends admin requests.
@@ -128,12 +138,7 @@ func (c *connection) adminRunE(a *app, fn adminCommand) func(*cobra.Command, []s
 // request instead of the whole command.
 func (c *connection) longAdminRunE(a *app, fn adminCommand) func(*cobra.Command, []string) error {
 	return a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
-		cl, err := c.openWithTimeout(a, c.timeout)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = cl.Close() }() // all requests have completed
-		return fn(ctx, client.NewAdmin(cl), args)
+		return c.withClient(ctx, a, c.timeout, func(cl *client.Client) error { return fn(ctx, client.NewAdmin(cl), args) })
 	})
 }
 

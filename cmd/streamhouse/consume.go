@@ -65,7 +65,7 @@ first uncommitted record. To read a limited number of records, use --max instead
 			if err != nil {
 				return err
 			}
-			return a.consume(ctx, &f, j)
+			return f.withClient(ctx, a, f.requestTimeout(), func(cl *client.Client) error { return a.consume(ctx, cl, &f, j) })
 		}),
 	}
 	f.flags(cmd, output.Value, time.Minute, "fail if no node responds for this long")
@@ -121,12 +121,8 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 	return j, nil
 }
 
-func (a *app) consume(ctx context.Context, c *consumeFlags, j *consume.Job) error {
-	cl, err := c.open(a)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = cl.Close() }() // all requests have completed
+func (a *app) consume(ctx context.Context, cl *client.Client, c *consumeFlags, j *consume.Job) error {
+	a.noteIfMissing(ctx, client.NewAdmin(cl), groupKind, j.Group, "does not exist yet, so it has no committed offsets")
 	var decoder lines.Decoder
 	if c.decode {
 		decoder = serde.NewDecoder(client.NewAdmin(cl), c.timeout, c.avroBytes)
@@ -134,7 +130,7 @@ func (a *app) consume(ctx context.Context, c *consumeFlags, j *consume.Job) erro
 	sink := lines.NewSink(a.stdout, c.format, j.Limit, j.Group != "", decoder)
 	ambiguous := lines.Ambiguities{Logf: a.logf}
 	sink.OnAmbiguity(ambiguous.Add)
-	err = consume.Run(ctx, cl, j, sink, a.logf)
+	err := consume.Run(ctx, cl, j, sink, a.logf)
 	ambiguous.Summarize()
 	if n := sink.Undecoded(); n > 0 {
 		a.logf("%s could not be decoded; the output has the bytes and the reason", output.Count(n, "record"))

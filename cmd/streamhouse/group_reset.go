@@ -45,11 +45,13 @@ must have no members, so stop its consumers first.`,
 				if cmd.Flags().Changed("partition") && !plan.Restrict(partition) {
 					return clienterr.NoPartition(topic, partition, len(plan.Moves))
 				}
+				noteNewGroup := a.checkNewGroup(ctx, admin, args[0], execute)
 				if execute {
 					if err := plan.Execute(ctx, admin); err != nil {
 						return err
 					}
 				}
+				defer noteNewGroup()
 				return a.writeReset(c.format, newGroupResetJSON(plan, execute))
 			})
 		}),

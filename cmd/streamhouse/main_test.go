@@ -103,6 +103,9 @@ func testVirtual(t *testing.T, test func(*testing.T, *shell)) {
 func (s *shell) execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	a := newApp(stdin, stdout, stderr)
 	a.dial = s.dial
+	if s.dial == nil {
+		a.lookupTimeout = time.Minute
+	}
 	return a.execute(ctx, append(args, s.flags...))
 }
 

@@ -226,11 +226,10 @@ func (a *app) produce(ctx context.Context, job *produceJob) error {
 		return err
 	}
 	defer func() { _ = in.Close() }() // the input is read-only
-	cl, err := job.conn.open(a)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = cl.Close() }() // all requests have completed
+	return job.conn.withClient(ctx, a, job.conn.requestTimeout(), func(cl *client.Client) error { return a.produceFrom(ctx, cl, job, in) })
+}
+
+func (a *app) produceFrom(ctx context.Context, cl *client.Client, job *produceJob, in input) error {
 	if err := job.loadSchemas(ctx, client.NewAdmin(cl)); err != nil {
 		return err
 	}

@@ -143,9 +143,16 @@ func (a *app) reportingDrops(ctx context.Context, admin *client.Admin, name stri
 			unsettled, known = unsettled+p.Counts.Lag(), known && !p.Unavailable
 		}
 	}
-	switch err := change(); {
-	case err != nil:
+	described := err == nil
+	if err := change(); err != nil {
 		return err
+	}
+	for _, topic := range topics {
+		if described && !slices.Contains(q.Topics, topic) && !slices.Contains(q.DeletedTopics, topic) {
+			a.logf("%s", missingText(typedName{topicKind, topic}, "was not a topic of queue "+groupNameText(name), suggest(topic, q.Topics)))
+		}
+	}
+	switch {
 	case !known:
 		a.logf("warning: queue %s dropped an unknown number of unsettled records", groupNameText(name))
 	case unsettled > 0:

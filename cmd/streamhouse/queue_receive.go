@@ -67,15 +67,12 @@ After an interrupt, running commands have 20 seconds to finish.`,
 			if err := f.parse(cmd, len(command) > 0); err != nil {
 				return err
 			}
-			cl, err := f.open(a)
-			if err != nil {
-				return err
-			}
-			defer func() { _ = cl.Close() }() // all requests have completed
-			if len(command) > 0 {
-				return a.runJobs(ctx, cl, &f, queue, command)
-			}
-			return a.printDeliveries(ctx, cl, &f, queue)
+			return f.withClient(ctx, a, f.requestTimeout(), func(cl *client.Client) error {
+				if len(command) > 0 {
+					return a.runJobs(ctx, cl, &f, queue, command)
+				}
+				return a.printDeliveries(ctx, cl, &f, queue)
+			})
 		}),
 	}
 	f.flags(cmd, output.Table, maxRequestTimeout, "maximum time to wait for each request")

@@ -1,0 +1,225 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+// addPayroll creates the topic invoices, with the group payroll and the queue mailer.
+func (s *shell) addPayroll() {
+	s.t.Helper()
+	s.okLines("topic create invoices", "group reset payroll --topic invoices --to end --execute", "queue create mailer --topic invoices")
+}
+
+func (s *shell) okLines(lines ...string) {
+	s.t.Helper()
+	for _, line := range lines {
+		s.ok("", strings.Fields(line)...)
+	}
+}
+
+// requireHints runs each command line, and requires it to fail with the given line after its error, or with none for "".
+func (s *shell) requireHints(lines map[string]string) {
+	s.t.Helper()
+	for line, want := range lines {
+		r := s.run("", strings.Fields(line)...)
+		require.Equal(s.t, exitFailed, r.code, "%s: %s", line, r.stderr)
+		require.Empty(s.t, r.stdout, line)
+		_, message, _ := strings.Cut(r.stderr, "streamhouse: ")
+		_, hint, _ := strings.Cut(strings.TrimSpace(message), "\n")
+		require.Equal(s.t, want, hint, "%s: %s", line, r.stderr)
+	}
+}
+
+// requireNotes runs a command line, and requires its exit code and its notes.
+func (s *shell) requireNotes(code int, line string, want ...string) {
+	s.t.Helper()
+	r := s.run("", strings.Fields(line)...)
+	require.Equal(s.t, code, r.code, "%s: %s", line, r.stderr)
+	require.NotContains(s.t, r.stdout, "note:", line)
+	var notes []string
+	for text := range strings.Lines(r.stderr) {
+		if note, ok := strings.CutPrefix(text, "note: "); ok {
+			notes = append(notes, strings.TrimSpace(note))
+		}
+	}
+	require.Equal(s.t, strings.Join(want, "\n"), strings.Join(notes, "\n"), line)
+}
+
+func TestErrorsSuggestTopicsGroupsAndQueues(t *testing.T) {
+	s := newShell(t)
+	s.addPayroll()
+	const topic, group, queue = "did you mean invoices?", "did you mean payroll?", "did you mean mailer?"
+	s.requireHints(map[string]string{
+		"topic describe invoces": topic, "topic describe INVOICES": topic, "topic delete invoces": topic,
+		"topic alter invoces --partitions 2": topic, "topic trim invoces --before end": topic,
+		"produce invoces": topic, "produce invoces --import": topic, "consume invoces": topic, "bench consume invoces": topic,
+		"group reset payroll --topic invoces --to end": topic,
+		"queue create q --topic invoces":               topic, "queue alter mailer --add-topic invoces": topic,
+		"queue create q --topic invoices,invoces": `did you mean invoices instead of "invoces"?`,
+
+		"group describe payrol": group, "group delete payrol": group,
+
+		"queue describe mailr": queue, "queue delete mailr": queue, "queue alter mailr --lock 1m": queue, "queue redrive mailr": queue,
+		"queue reset mailr --to end": queue, "queue unsettled mailr": queue, "queue receive mailr": queue,
+		"queue receive mailr -- true": queue,
+
+		"topic describe payrol": "", "group describe invoces": "", "group describe mailer": "", "topic create invoices": "",
+	})
+}
+
+func TestErrorsSuggestUsersSubjectsAndMirrors(t *testing.T) {
+	s := newMirrorShell(t)
+	s.okLines("user create billing", "topic create letters")
+	s.register("orders-value", orderV1)
+	const user, subject, mirror = "did you mean billing?", "did you mean orders-value?", "did you mean old?"
+	s.requireHints(map[string]string{
+		"user delete biling": user, "user alter biling --admin": user, "user password biling": user, "token create biling": user,
+		"schema get order-value": subject, "schema list order-value": subject, "schema delete order-value": subject,
+		"produce letters --value-subject order-value": subject, "schema get orders-value --version 2": "",
+		"partition pin leters": "did you mean letters?", "partition move leters --to-shard 0": "did you mean letters?",
+		"txn list --topic leters": "did you mean letters?",
+		"mirror status olf":       mirror, "mirror pause olf": mirror, "mirror delete olf": mirror,
+		"queue create q --topic orders --dead-letter-topic leters": `did you mean letters instead of "leters"?`,
+	})
+}
+
+func TestNotesOnGroupsAndTopics(t *testing.T) {
+	s := newShell(t, "invoices-eu")
+	s.addPayroll()
+	for _, step := range [][]string{
+		{"group reset payroll --topic invoices-eu --to end"},
+		{"group reset payrol --topic invoices --to end", `group "payrol" does not exist, so --execute would create it; did you mean payroll?`},
+		{"group reset payrol --topic invoices --to end --execute -o json", `group "payrol" did not exist, and was created; did you mean payroll?`},
+		{"group reset payrol --topic invoices --to end --execute"},
+		{"group reset audit --topic invoices --to end", `group "audit" does not exist, so --execute would create it`},
+		{"consume invoices --group payroll"},
+		{"consume invoices --group paroll", `group "paroll" does not exist yet, so it has no committed offsets; did you mean payroll?`},
+		{"queue alter mailer --remove-topic invoices-eu", `topic "invoices-eu" was not a topic of queue mailer; did you mean invoices?`},
+		{"queue alter mailer --add-topic invoices-eu"},
+		{"queue alter mailer --remove-topic invoices-eu"},
+	} {
+		s.requireNotes(exitOK, step[0], step[1:]...)
+	}
+	require.Zero(t, s.cluster.Offset("payrol", "invoices", 0))
+}
+
+func TestNotesOnRules(t *testing.T) {
+	s := newRegistryShell(t)
+	s.addPayroll()
+	s.okLines("user create billing")
+	s.register("orders-value", orderV1)
+	const read, noUser = "acl add --operation read ", " does not exist, so only a certificate or a JWT can have that name"
+	const biling, invoces = `user "biling"` + noUser + "; did you mean billing?", `topic "invoces" does not exist; did you mean invoices?`
+	for _, step := range [][]string{
+		{read + "--user billing --topic invoices --group payroll,mailer --subject orders-value --transactional-id x --cluster"},
+		{read + "--user *,ANONYMOUS --topic *,invoce* --group pay*"},
+		{"acl add --operation read,write --user User:biling --topic invoces --group payrol -o json",
+			biling, invoces, `group "payrol" does not exist; did you mean payroll?`},
+		{read + "--user biling --cluster", biling},
+		{read + "--user shipping --topic parcels", `user "shipping"` + noUser, `topic "parcels" does not exist`},
+		{"acl add --operation write --user shipping --topic parcels"},
+		{read + "--user shiping --cluster", `user "shiping"` + noUser + "; did you mean shipping?"},
+		{"quota set --user billing --requests 1"},
+		{"quota set --user shipping --requests 1"},
+		{"quota set --default --requests 100000"},
+		{"quota set --user biling --requests 1", biling},
+		{"acl list"},
+		{"acl list --user billings", `user "billings"` + noUser + "; did you mean billing?"},
+		{"acl remove --operation read --user shiping --cluster"},
+		{"schema config orders-value"},
+		{"schema config :.staging:"},
+		{"schema config order-value --compatibility none", `subject "order-value" does not exist; did you mean orders-value?`},
+		{"schema mode payments-value", `subject "payments-value" does not exist`},
+	} {
+		s.requireNotes(exitOK, step[0], step[1:]...)
+	}
+	s.requireNotes(exitFailed, "acl remove --operation read --user billing --topic invoces", invoces)
+}
+
+func TestHintsOmitWhatTheCallerMayNotDescribe(t *testing.T) {
+	s := newRegistryShell(t)
+	s.okLines("topic create public-prices", "topic create secret-plans", "acl add --user ANONYMOUS --operation alter --cluster",
+		"acl add --user ANONYMOUS --operation describe --topic public-*,secret-plan", "user create root --admin")
+	_, err := s.meta.Propose(t.Context(), fsm.NewCommand(&metav1.ChangeAccess{Mode: "enforce"}))
+	require.NoError(t, err)
+	s.requireHints(map[string]string{"topic describe public-price": "did you mean public-prices?", "topic describe secret-plan": ""})
+
+	denied := func(method string) error {
+		if method == "GetTopic" {
+			t.Error("the lookup has sent a request that the cluster may deny")
+		}
+		return nil
+	}
+	s.before.Store(&denied)
+	s.requireNotes(exitOK, "acl add --user root --operation read --topic secret-plans,secret-plant,public-prices")
+	s.requireNotes(exitOK, "acl add --user root --operation read --topic public-price",
+		`topic "public-price" is not among those that you may describe; did you mean public-prices?`)
+}
+
+func TestFailedLookupsChangeNothing(t *testing.T) {
+	s := newRegistryShell(t)
+	s.addPayroll()
+	failing := []string{"ListTopics", "ListGroups", "ListUsers", "DescribeGroup"}
+	fail := func(method string) error {
+		if slices.Contains(failing, method) {
+			return status.Error(codes.Internal, "broken")
+		}
+		return nil
+	}
+	s.before.Store(&fail)
+	s.requireHints(map[string]string{"topic describe invoces": ""})
+	s.requireNotes(exitOK, "group reset payrol --topic invoices --to end --execute")
+	s.requireNotes(exitOK, "acl add --user biling --operation read --group audit --topic invoces", `topic "invoces" does not exist`)
+}
+
+// The clock is virtual, so the duration is exact.
+func TestUnavailableLookupLeavesTimeForTheCommand(t *testing.T) {
+	testVirtual(t, func(t *testing.T, s *shell) {
+		s.okLines("topic create invoices")
+		s.node.Before = func(method string) error {
+			if method == "DescribeGroup" {
+				return status.Error(codes.Unavailable, "no leader")
+			}
+			return nil
+		}
+		for timeout, limit := range map[string]time.Duration{"1m": lookupTimeout, "1s": time.Second / 4} {
+			start := time.Now()
+			s.requireNotes(exitOK, "group reset g"+timeout+" --topic invoices --to end --execute --timeout "+timeout)
+			require.LessOrEqual(t, time.Since(start), limit)
+			require.Zero(t, s.cluster.Offset("g"+timeout, "invoices", 0))
+		}
+	})
+}
+
+func TestFailedResetDoesNotClaimANewGroup(t *testing.T) {
+	s := newShell(t, "invoices")
+	s.node.Before = func(method string) error {
+		if method == "CommitOffset" {
+			return errors.New("broken")
+		}
+		return nil
+	}
+	s.requireNotes(exitFailed, "group reset payrol --topic invoices --to end --execute")
+}
+
+func TestSuggestionsAreFewAndEscaped(t *testing.T) {
+	names := make([]string, 100_000)
+	for i := range names {
+		names[i] = fmt.Sprintf("%s-%05d", strings.Repeat("x", 240), i)
+	}
+	require.Equal(t, strings.Join(names[:maxSuggestions], " or "), suggest(names[0][:245]+"a", names))
+	require.NotContains(t, suggest("payroll", []string{"payroll\x1b[2J"}), "\x1b")
+	require.Empty(t, suggest("payroll", []string{"payroll"}))
+}
