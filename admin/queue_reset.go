@@ -58,7 +58,7 @@ func (a *Queues) commitRestarts(ctx context.Context, view *fsm.View, c *metav1.C
 	var targets []string
 	for _, o := range c.GetRestart() {
 		if p, ok := view.Partition(o.GetPartitionId()); ok {
-			t, _ := view.TopicByUUID(p.TopicUUID)
+			t := view.TopicOf(p)
 			targets = append(targets, fmt.Sprintf("%s/%d=%d", t.Name, p.Number, o.GetOffset()))
 		}
 	}

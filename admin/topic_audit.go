@@ -12,15 +12,9 @@ import (
 
 // topicDeletion describes the deletion of a topic. view must be from before the deletion.
 func topicDeletion(view *fsm.View, t *fsm.Topic) auth.Destructive {
-	var bytes int64
-	for _, id := range t.PartitionIDs {
-		if p, ok := view.Partition(id); ok {
-			bytes += p.SegmentBytes()
-		}
-	}
 	return auth.Destructive{
 		Resource: access.Topic(t.Name),
-		Previous: fmt.Sprintf("id %s, partitions %d, uploaded bytes %d", uuid.UUID(t.UUID), t.NumPartitions(), bytes),
+		Previous: fmt.Sprintf("id %s, partitions %d, uploaded bytes %d", uuid.UUID(t.UUID), t.NumPartitions(), view.SegmentBytes(t)),
 		Detail:   fmt.Sprintf(", config %v", t.Config), // Whoever may describe the topic must see the event.
 	}
 }

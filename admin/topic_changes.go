@@ -344,7 +344,7 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 		case planned[t.UUID]:
 			err = locate.TopicNotFound(t.Name)
 		default:
-			command := fsm.NewCommand(&metav1.DeleteTopic{Name: t.Name, Uuid: t.UUID[:], TimeMs: r.nowMs()})
+			command := fsm.NewCommand(r.deleteCommand(ctx, t))
 			deletion := topicDeletion(a.meta.View(), t)
 			err = r.add(ctx, i, t.NumPartitions(), command, func(err error) error {
 				return a.auth.AuditDestructive(ctx, err, deletion, "delete topic %s", t.Name)
@@ -355,4 +355,13 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 		}
 	}
 	return r.commit(ctx)
+}
+
+// deleteCommand returns the command that moves a topic to the trash, or deletes it permanently if there is no undelete window.
+func (r *topicRequest) deleteCommand(ctx context.Context, t *fsm.Topic) *metav1.DeleteTopic {
+	c := t.DeleteCommand(r.nowMs())
+	if window := r.a.undeleteWindow(r.a.meta.View()); window > 0 {
+		c.ExpiresMs, c.DeletedBy = c.GetTimeMs()+window.Milliseconds(), r.a.auth.CallerName(ctx)
+	}
+	return c
 }

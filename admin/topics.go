@@ -120,9 +120,17 @@ func (a *Topics) AlterOneTopic(ctx context.Context, c TopicChange) (*fsm.Topic, 
 	return a.locator.Topic(ctx, c.Name)
 }
 
-// DeleteTopic deletes one topic.
+// DeleteTopic deletes one topic, and says until when it can be restored.
 func (a *Topics) DeleteTopic(ctx context.Context, r *streamhousev1.DeleteTopicRequest) (*streamhousev1.DeleteTopicResponse, error) {
-	return &streamhousev1.DeleteTopicResponse{}, a.DeleteTopics(ctx, []locate.TopicRef{{Name: new(r.GetName())}})[0].Err
+	deleted := a.DeleteTopics(ctx, []locate.TopicRef{{Name: new(r.GetName())}})[0]
+	if deleted.Err != nil {
+		return nil, deleted.Err
+	}
+	res := &streamhousev1.DeleteTopicResponse{Uuid: deleted.Topic.UUID[:]}
+	if t, ok := a.meta.View().StoredTopic(deleted.Topic.UUID); ok && t.Trashed() {
+		res.ExpiresMs = t.Deletion.ExpiresMs
+	}
+	return res, nil
 }
 
 // replicaAddresses returns the nodes that host a topic's partitions, sorted by id.
@@ -155,7 +163,7 @@ func copyingMirror(t *fsm.Topic) string {
 func topicToProto(t *locate.TopicInfo) *streamhousev1.Topic {
 	out := &streamhousev1.Topic{
 		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, CompactionHeld: t.CompactionHeld, Mirror: copyingMirror(t.Topic),
-		Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),
+		Incarnation: t.Incarnation(), Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),
 	}
 	for i, p := range t.Partitions {
 		out.Partitions[i] = &streamhousev1.Partition{

@@ -109,7 +109,7 @@ func (b *Broker) awaitMovedBatches(ctx context.Context, batches []*partitionBatc
 	for _, p := range batches {
 		switch {
 		case !p.moved():
-		case view.PartitionDeleted(p.batch.PartitionID):
+		case view.PartitionClosed(p.batch.PartitionID):
 			p.setResult(shard.AppendResult{Reason: reason.PartitionNotFound}, maybeStored)
 		default:
 			moved = append(moved, p)

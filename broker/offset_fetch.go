@@ -38,7 +38,7 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 	var out []fetch.PartitionOffset
 	view := b.meta.View()
 	for _, o := range offsets {
-		if p, ok := view.Partition(o.PartitionID); ok && p.TopicUUID == t.UUID {
+		if p, ok := view.Partition(o.PartitionID); ok && view.TopicOf(p).UUID == t.UUID {
 			out = append(out, fetch.PartitionOffset{Partition: p.Number, PartitionID: p.ID, Offset: o.Offset, TimestampMs: -1, Metadata: o.Metadata})
 		}
 	}

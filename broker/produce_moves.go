@@ -63,7 +63,7 @@ func (r *appendRequest) beginOnLeader(ctx context.Context, started []startedAppe
 	var retried []*partitionBatch
 	for _, p := range r.batches {
 		switch id := p.batch.PartitionID; {
-		case view.PartitionDeleted(id):
+		case view.PartitionClosed(id):
 			p.setResult(shard.AppendResult{Reason: reason.PartitionNotFound}, false)
 		case p.shardIn(view) != r.shard || !slices.Contains(rejection.PartitionIDs, id):
 			p.setResult(shard.AppendResult{}, false)

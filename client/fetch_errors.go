@@ -49,9 +49,10 @@ func (r *Consumer) handleNotFound(ctx context.Context, p *partition, attempt fet
 	case attempt.generation != p.generation:
 		return true
 	case refreshErr == nil && int(p.Partition) < len(t.ids):
-		// If the returned ID is lower than p.id, it comes from a lagging node that has not seen the recreated topic
-		// yet.
-		return p.id != 0 && p.id < t.ids[p.Partition] && r.restartLocked(p) //nolint:contextcheck // the new fetcher outlives this one
+		// Incarnations and partition IDs come from one counter. A topic whose incarnation is lower than p.id comes from a
+		// lagging node that has not seen the recreated topic yet.
+		replaced := p.id != 0 && p.id != t.ids[p.Partition] && p.id < max(t.incarnation, t.ids[p.Partition])
+		return replaced && r.restartLocked(p) //nolint:contextcheck // the new fetcher outlives this one
 	case refreshErr == nil || errors.Is(refreshErr, ErrTopicNotFound):
 		r.reportLocked(p, err)
 		return false

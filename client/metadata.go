@@ -13,6 +13,8 @@ type topicMeta struct {
 	name   string
 	shards []uint32 // shard numbers by partition
 	ids    []uint64 // cluster-wide IDs by partition; a recreated topic gets new IDs
+	// incarnation orders the topics that have had the name. A restored topic has old IDs, but a new incarnation.
+	incarnation uint64
 	// maxRecordBytes limits the total size of a record's key, value and headers. maxRequestBytes limits the size of a
 	// request. Both are 0 if the node did not send them.
 	maxRecordBytes, maxRequestBytes int
@@ -148,9 +150,11 @@ func (c *Client) updateMetadataLocked(res *streamhousev1.GetTopicResponse) *topi
 		t.shards[i], t.ids[i] = p.GetShard(), p.GetId()
 		c.leaders[p.GetShard()] = p.GetLeader()
 	}
-	// A lagging node may return a deleted topic of the same name. Partition IDs only increase, so keep the topic with
-	// the higher IDs.
-	if known := c.topics[t.name]; known == nil || len(t.ids) == 0 || len(known.ids) == 0 || t.ids[0] >= known.ids[0] {
+	if len(t.ids) > 0 { // Older nodes report no incarnation, and restore no topics.
+		t.incarnation = max(res.GetTopic().GetIncarnation(), t.ids[0])
+	}
+	// A lagging node may return a deleted topic of the same name, so keep the later incarnation.
+	if known := c.topics[t.name]; known == nil || len(t.ids) == 0 || t.incarnation >= known.incarnation {
 		c.topics[t.name] = t
 	}
 	return c.topics[t.name]

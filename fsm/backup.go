@@ -25,10 +25,10 @@ func (v *View) Lacks(backup *View) bool {
 	if backup.backupIndex > v.backupIndex || backup.nextPartition > v.nextPartition {
 		return true
 	}
-	for t := range backup.Topics() {
+	for t := range backup.StoredTopics() {
 		for _, id := range t.PartitionIDs {
 			saved, _ := backup.Partition(id)
-			if p, ok := v.Partition(id); ok && (p.TopicUUID != saved.TopicUUID || p.UploadedEnd < saved.UploadedEnd) {
+			if p, ok := v.Partition(id); ok && (p.topic != saved.topic || p.UploadedEnd < saved.UploadedEnd) {
 				return true
 			}
 		}

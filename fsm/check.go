@@ -10,7 +10,7 @@ import (
 // Check verifies the invariants of a View and returns the first violation. It reads the entire state.
 func (v *View) Check() error {
 	if v.clusterID == "" {
-		if len(v.nodes)+len(v.shards)+v.topics.Len()+v.partitions.Len()+v.deleted.Len()+v.objects.Len()+v.dropped.Len() > 0 {
+		if len(v.nodes)+len(v.shards)+v.topicsByUUID.Len()+v.partitions.Len()+v.deleted.Len()+v.objects.Len()+v.dropped.Len() > 0 {
 			return fmt.Errorf("metadata is not empty but has no cluster id")
 		}
 		return nil
@@ -122,22 +122,26 @@ func (v *View) checkShardReplica(s *Shard, r *metav1.Replica) error {
 
 func (v *View) checkTopics() error {
 	partitions := 0
-	for t := range v.Topics() {
+	for t := range v.StoredTopics() {
 		if err := ValidateName(t.Name); err != nil {
 			return fmt.Errorf("topic: %w", err)
 		}
 		if err := acceptConfig(v.featureLevel, t.Config); err != nil {
 			return fmt.Errorf("topic %s: %w", t.Name, err)
 		}
-		if same, ok := v.TopicByUUID(t.UUID); !ok || same != t {
+		if same, ok := v.StoredTopic(t.UUID); !ok || same != t {
 			return fmt.Errorf("topic %s: missing from the UUID index", t.Name)
 		}
 		if n := len(t.PartitionIDs); n < 1 || n > MaxPartitions {
 			return fmt.Errorf("topic %s: invalid partition count %d: must be between 1 and %d", t.Name, n, MaxPartitions)
 		}
+		if t.RestoreID >= v.nextPartition || t.Trashed() && (t.Mirror != nil || v.featureLevel < FeatureLevelUndelete) {
+			return fmt.Errorf("topic %s: invalid restore id %d, or cannot be in the trash", t.Name, t.RestoreID)
+		}
+		key := t.key()
 		for number, id := range t.PartitionIDs {
 			p, ok := v.Partition(id)
-			if !ok || p.TopicUUID != t.UUID || int(p.Number) != number || id >= v.nextPartition {
+			if !ok || p.topic != key || int(p.Number) != number || id >= v.nextPartition {
 				return fmt.Errorf("topic %s: partition %d refers to id %d, which is not allocated to it", t.Name, number, id)
 			}
 			if err := v.checkPartition(p); err != nil {
@@ -146,16 +150,16 @@ func (v *View) checkTopics() error {
 		}
 		partitions += len(t.PartitionIDs)
 	}
-	if partitions != v.partitions.Len() || v.topics.Len() != v.topicsByUUID.Len() {
+	if topics := v.NumTopics() + v.NumTrashedTopics(); partitions != v.partitions.Len() || topics != v.topicsByUUID.Len() {
 		return fmt.Errorf("found %d partitions in %d topics, but the indexes hold %d partitions and %d topics",
-			partitions, v.topics.Len(), v.partitions.Len(), v.topicsByUUID.Len())
+			partitions, topics, v.partitions.Len(), v.topicsByUUID.Len())
 	}
 	return nil
 }
 
 // checkPartition verifies that the partition's segments are contiguous and end at UploadedEnd.
 func (v *View) checkPartition(p *Partition) error {
-	if p.Shard >= v.NumShards() || p.LogStart < 0 || p.UploadedEnd < 0 {
+	if p.Shard >= v.NumShards() || v.ShardState(p.Shard) == ShardRetired || p.LogStart < 0 || p.UploadedEnd < 0 {
 		return fmt.Errorf("invalid shard %d, log start offset %d or uploaded end offset %d", p.Shard, p.LogStart, p.UploadedEnd)
 	}
 	if p.Tombstones.End < 0 || p.Tombstones.End > p.CompactedEnd || p.CompactedEnd > p.UploadedEnd {
@@ -191,7 +195,7 @@ func (v *View) checkPartition(p *Partition) error {
 
 func (v *View) checkDeleted() error {
 	for _, t := range v.DeletedTopics() {
-		if _, ok := v.TopicByUUID(t.UUID); ok {
+		if _, ok := v.StoredTopic(t.UUID); ok {
 			return fmt.Errorf("deleted topic %q still exists", t.Name)
 		}
 		if len(t.PendingShards) == 0 {

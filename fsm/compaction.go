@@ -123,7 +123,7 @@ func (m *mutation) compactedPartition(id uint64) (*Partition, *Rejection) {
 	if !ok {
 		return nil, reject(reason.PartitionNotFound, "partition id %d does not exist", id)
 	}
-	if t, _ := m.TopicByUUID(known.TopicUUID); !t.compacts() {
+	if t := m.TopicOf(known); !t.compacts() {
 		return nil, wrongState("topic %s is not being compacted", t.Name)
 	}
 	p := *known

@@ -122,7 +122,7 @@ func (v *View) shardInfo(number uint32) shardInfo {
 // ShardState returns the state of a shard, or 0 if the number has not been used.
 func (v *View) ShardState(number uint32) ShardState { return v.shardInfo(number).state }
 
-// ShardPartitions returns the number of partitions in a shard.
+// ShardPartitions returns the number of partitions in a shard, without the trash; see ShardHasTrash.
 func (v *View) ShardPartitions(number uint32) int { return v.shardInfo(number).partitions }
 
 // placementOrder returns the active shards in the order in which they receive the partitions of a topic: those with the
@@ -205,6 +205,9 @@ func (m *mutation) retireShard(number uint32, term uint64) *Rejection {
 	if partitions, slots := m.ShardPartitions(number), len(m.SlotsOf(number)); partitions+slots > 0 {
 		return cannotMove("shard %d still has %d partitions and %d slots", number, partitions, slots)
 	}
+	if m.ShardHasTrash(number) {
+		return cannotMove("shard %d still has partitions of a topic in the trash", number)
+	}
 	if i := slices.IndexFunc(m.moves.open, func(mv *Move) bool { return mv.To == number }); i >= 0 {
 		return cannotMove("shard %d is the destination of move %d", number, m.moves.open[i].ID)
 	}
@@ -238,11 +241,11 @@ func (b *viewBuilder) layout(item *metav1.LayoutItem) error {
 	return nil
 }
 
-// countPartitions returns the number of partitions in each shard. It ignores invalid shards, which Check reports.
+// countPartitions returns ShardPartitions for each shard. It ignores invalid shards, which Check reports.
 func (v *View) countPartitions() []int {
 	counts := make([]int, len(v.layout.shards))
 	for p := range v.partitions.Values() {
-		if int(p.Shard) < len(counts) {
+		if int(p.Shard) < len(counts) && !v.InTrash(p) {
 			counts[p.Shard]++
 		}
 	}

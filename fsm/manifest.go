@@ -127,7 +127,7 @@ func (m *mutation) commitSegment(object string, shard uint32, e *metav1.SegmentE
 
 // trimPartition advances the log start offset and releases the segments that lie entirely below it.
 func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
-	known, ok := m.Partition(c.GetPartitionId())
+	known, ok := m.OpenPartition(c.GetPartitionId())
 	if !ok {
 		return reject(reason.PartitionNotFound, "partition id %d does not exist", c.GetPartitionId())
 	}

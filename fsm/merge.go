@@ -58,8 +58,7 @@ func (m *mutation) mergeRun(c *metav1.MergeSegments, e *metav1.SegmentEntry) met
 	valid := known.isWholeRun(run, &seg) && inObjects(run, c.GetSources()) && keepsTransactions(run, &seg, c.GetCompacted())
 	if c.GetCompacted() {
 		// A pass that started before the policy changed must not remove records that the topic now keeps.
-		t, _ := m.TopicByUUID(known.TopicUUID)
-		valid = valid && t.compacts()
+		valid = valid && m.TopicOf(known).compacts()
 	} else {
 		valid = valid && isCopy(run, &seg)
 	}

@@ -63,7 +63,7 @@ func (v *View) MirroredTopic(partitionID uint64) (*Topic, bool) {
 		return nil, false
 	}
 	if p, ok := v.Partition(partitionID); ok {
-		if t, _ := v.TopicByUUID(p.TopicUUID); t.Mirrored() {
+		if t := v.TopicOf(p); t.Mirrored() {
 			return t, true
 		}
 	}
@@ -229,7 +229,7 @@ func (m *mutation) syncMirroredTopics(c *metav1.ChangeMirror) *Rejection {
 			return r
 		}
 		if t.Config = maps.Clone(config); int(n) > t.NumPartitions() {
-			return m.addPartitions(t, int(n))
+			return m.addPartitions(t, int(n), c.GetTimeMs())
 		}
 		return nil
 	})

@@ -52,7 +52,7 @@ type Move struct {
 	// ID increases with each move.
 	ID       uint64
 	From, To uint32
-	// Partitions and Slots are sorted. A partition is removed from an open move when its topic is deleted.
+	// Partitions and Slots are sorted. A partition is removed from an open move when its topic is deleted permanently.
 	Partitions []uint64
 	Slots      []uint32
 	Cause      MoveCause
@@ -170,7 +170,7 @@ func (v *View) checkMovable(mv *Move) *Rejection {
 		if !ok {
 			return reject(reason.PartitionNotFound, "partition id %d does not exist", id)
 		}
-		topic, _, _ := v.PartitionName(id)
+		topic := v.TopicOf(p).Name
 		if p.Shard != mv.From {
 			return cannotMove("partition %d of topic %s is in shard %d, not in shard %d", p.Number, topic, p.Shard, mv.From)
 		}
@@ -210,17 +210,18 @@ func (m *mutation) finishMove(c *metav1.FinishMove) *Rejection {
 	if !ok || open.State != MoveOpen {
 		return m.notOpen(c.GetMove(), MoveFinished)
 	}
-	mv := *open
+	mv, shards := *open, m.layout.edit()
 	for _, id := range mv.Partitions {
 		known, _ := m.Partition(id)
 		p := *known
+		if !m.InTrash(known) {
+			shards[mv.From].partitions--
+			shards[mv.To].partitions++
+		}
 		p.Shard, p.MovedMs = mv.To, c.GetTimeMs()
 		p.epochOffset = raiseEpochOffset(p.epochOffset, c.GetFromTerm(), c.GetToTerm())
 		m.setResized(&p)
 	}
-	shards := m.layout.edit()
-	shards[mv.From].partitions -= len(mv.Partitions)
-	shards[mv.To].partitions += len(mv.Partitions)
 	m.layout.slots = slices.Clone(m.layout.slots)
 	for _, slot := range mv.Slots {
 		m.layout.slots[slot] = mv.To

@@ -58,7 +58,8 @@ func (v *View) deleteObject(name string) {
 // withDeadBytes records that an object holds bytes that are no longer needed. The earliest time counts, because it
 // determines when the object must be purged.
 func (m *mutation) withDeadBytes(o object, nowMs int64) object {
-	if m.featureLevel >= FeatureLevelMerges && o.deadSinceMs == 0 {
+	backdated := m.featureLevel >= FeatureLevelUndelete && nowMs > 0 && nowMs < o.deadSinceMs // as when a topic leaves the trash
+	if m.featureLevel >= FeatureLevelMerges && o.deadSinceMs == 0 || backdated {
 		o.deadSinceMs = nowMs
 	}
 	return o
@@ -145,7 +146,7 @@ func (v *View) ObjectUnneeded(footer *metav1.ObjectFooter) bool {
 		p, ok := v.Partition(id)
 		switch {
 		case !ok && id < v.nextPartition: // Ids are allocated in order, so the partition was deleted.
-		case ok && string(p.TopicUUID[:]) == string(s.GetTopicUuid()) && s.GetEntry().GetEndOffset() <= p.NextBase():
+		case ok && p.topic == topicKey(s.GetTopicUuid()) && s.GetEntry().GetEndOffset() <= p.NextBase():
 		default:
 			return false
 		}

@@ -223,7 +223,7 @@ func (v *View) References() iter.Seq[Reference] {
 		if v.sealed.References == 0 {
 			return
 		}
-		for t := range v.Topics() {
+		for t := range v.StoredTopics() {
 			for _, id := range t.PartitionIDs {
 				p, _ := v.Partition(id)
 				for i := range p.Segments {

@@ -39,8 +39,8 @@ func (v *View) checkTrimmable(t *Topic) *Rejection {
 
 // checkRequestedTrim lets the trims of retention and of mirrors pass.
 func (v *View) checkRequestedTrim(p *Partition, c *metav1.TrimPartition) *Rejection {
-	if t, ok := v.TopicByUUID(p.TopicUUID); ok && c.GetRequested() {
-		return v.checkTrimmable(t)
+	if c.GetRequested() {
+		return v.checkTrimmable(v.TopicOf(p))
 	}
 	return nil
 }

@@ -20,6 +20,8 @@ const (
 	// least Recovery.TimeMs * idsPerMs. Two recoveries therefore never allocate the same ids, whichever backup they
 	// start from.
 	idsPerMs = 1 << 20
+	// maxRecoveryWindowMs limits the new undelete window that a recovery gives to the topics in the trash.
+	maxRecoveryWindowMs = 24 * 60 * 60 * 1000
 )
 
 // FoundObject is a segment object that was found in the bucket.
@@ -196,8 +198,12 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 	if r.Schemas != nil && r.Schemas.Revision() > 0 || r.LostSchemaChanges > 0 {
 		rb.featureLevel = max(rb.featureLevel, FeatureLevelSchemas)
 	}
-	for t := range rb.base.Topics() {
+	for t := range rb.base.StoredTopics() {
 		known := *t
+		if t.Trashed() { // The outage has used up a part of the window, and the backup may have missed a restore.
+			known.Deletion = new(*t.Deletion)
+			known.Deletion.ExpiresMs = max(t.Deletion.ExpiresMs, r.TimeMs+min(t.Deletion.WindowMs(), maxRecoveryWindowMs))
+		}
 		known.PartitionIDs = slices.Clone(t.PartitionIDs)
 		rb.topics[t.UUID] = &known
 		for _, id := range t.PartitionIDs {
@@ -255,7 +261,7 @@ func (rb *rebuild) addObject(o *FoundObject) {
 			rb.result.skip(o, "its footer names an invalid topic or partition")
 			rb.inDoubt[o.Name] = true
 			continue
-		case known && p.TopicUUID == uuid:
+		case known && p.topic == topicKey(uuid[:]):
 		case known:
 			rb.result.DeletedSegments++
 			rb.inDoubt[o.Name] = true
@@ -297,7 +303,9 @@ func (rb *rebuild) addNewTopics() {
 	rb.nextPartitionID = max(rb.nextPartitionID+recoveryIDGap, uint64(rb.in.TimeMs)*idsPerMs)
 	byName := make(map[string][16]byte)
 	for uuid, t := range rb.topics {
-		byName[t.Name] = uuid
+		if !t.Trashed() { // A trashed topic has no name, so a namesake does not replace it.
+			byName[t.Name] = uuid
+		}
 	}
 	uuids := slices.SortedFunc(maps.Keys(rb.fresh), func(a, b [16]byte) int {
 		return cmp.Or(cmp.Compare(rb.fresh[a].lowestID, rb.fresh[b].lowestID), slices.Compare(a[:], b[:]))
@@ -350,7 +358,7 @@ func (rb *rebuild) addFreshPartitions(t *Topic, f *freshTopic) {
 			rb.nextPartitionID++
 		}
 		t.PartitionIDs[i] = p.id
-		rb.partitions[p.id] = &Partition{ID: p.id, TopicUUID: t.UUID, Shard: p.shard, Number: int32(i), epochOffset: rb.base.placements.epochFloor}
+		rb.partitions[p.id] = &Partition{ID: p.id, Shard: p.shard, Number: int32(i), topic: t.key(), epochOffset: rb.base.placements.epochFloor}
 	}
 }
 
@@ -373,12 +381,11 @@ func (rb *rebuild) view() (*View, error) {
 		b.schemas = cmp.Or(rb.in.Schemas, b.schemas).Recovered(rb.in.TimeMs, rb.in.LostSchemaChanges)
 	}
 	live := make(map[string]uint32)
-	for uuid, t := range rb.topics {
+	for _, t := range rb.topics {
 		if rb.base.featureLevel < FeatureLevelMerges && rb.featureLevel >= FeatureLevelMerges {
 			t.CompactionHeld = t.hasCompactPolicy() // The backup predates the switch to that level, which set the hold.
 		}
-		b.topics.Set(t.Name, t)
-		b.topicsByUUID.Set(string(uuid[:]), t)
+		b.addTopic(t)
 		for _, id := range t.PartitionIDs {
 			p := rb.partitions[id]
 			p.segmentBytes = 0

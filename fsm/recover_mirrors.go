@@ -21,7 +21,7 @@ func (rb *rebuild) mirrorOfNewTopic(f *freshTopic) *metav1.TopicMirror {
 // has missed the promotion, the first ordinary upload reveals it. A merged segment proves nothing, because it may have
 // records from either side.
 func (rb *rebuild) promotedAt(p *Partition, found []*candidate) (offset int64, ok bool) {
-	if t, known := rb.base.TopicByUUID(p.TopicUUID); known && !t.Mirrored() {
+	if t, known := rb.base.topicsByUUID.Get(string(p.topic)); known && !t.Mirrored() {
 		return p.promotedEnd, true
 	}
 	offset = math.MaxInt64

@@ -91,8 +91,8 @@ func (c *modelCluster) segment(p *Partition, base, end int64, records []modelRec
 	for _, r := range records {
 		e.MaxTimestampMs = max(e.MaxTimestampMs, r.timestampMs)
 	}
-	topic, _ := c.view().TopicByUUID(p.TopicUUID)
-	return modelSegment{&metav1.FooterSegment{Entry: e, Topic: topic.Name, TopicUuid: p.TopicUUID[:], Records: int64(len(records))}, records}
+	topic := c.view().TopicOf(p)
+	return modelSegment{&metav1.FooterSegment{Entry: e, Topic: topic.Name, TopicUuid: topic.UUID[:], Records: int64(len(records))}, records}
 }
 
 // put writes an object without committing it.

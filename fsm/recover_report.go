@@ -15,6 +15,8 @@ type RecoveryReport struct {
 	DeletedSegments int
 	// Skipped lists the objects that the recovery could not use.
 	Skipped []SkippedObject
+	// Trashed names the topics that are recovered into the trash. Topics omits them.
+	Trashed []string
 	// PausedMirrors names the mirrors that the recovery has paused.
 	PausedMirrors []string
 
@@ -123,6 +125,9 @@ func (rb *rebuild) report(v *View) *RecoveryReport {
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		rb.result.Topics = append(rb.result.Topics, rt)
+	}
+	for t := range v.Trash() {
+		rb.result.Trashed = append(rb.result.Trashed, t.Name)
 	}
 	return rb.result
 }

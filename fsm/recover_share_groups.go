@@ -22,13 +22,22 @@ func (rb *rebuild) recoverShareGroups(v *View) {
 			}
 		}
 		for _, t := range v.ShareTopics(known) {
-			g.addTopic(t.UUID, v.shareGeneration)
+			g.addTopic(t.key(), v.shareGeneration)
 			for _, id := range t.PartitionIDs {
 				if start, ok := known.starts.Get(id); ok {
 					p, _ := v.Partition(id)
 					// The queue still has the same records, so its CompactedEnd stays.
 					restarted := v.inheritShare(start, p, start.Settled().Within(0, p.NextBase()), start.CompactedEnd)
 					g.starts = g.starts.Set(id, restarted)
+				}
+			}
+		}
+		for t := range v.trashedShareTopics(known) {
+			g.trashed = g.trashed.Set(string(t.key()), known.suspendedGeneration(t))
+			for p := range v.PartitionsOf(t) {
+				if start, ok := known.starts.Get(p.ID); ok {
+					start.setSettled(start.Settled().Within(0, p.NextBase()))
+					g.starts = g.starts.Set(p.ID, start)
 				}
 			}
 		}

@@ -57,7 +57,7 @@ func (p *lostCluster) put(name, topic string, number int, base, end int64) (*met
 	e.MaxTimestampMs = end
 	p.objects = append(p.objects, FoundObject{Name: name, SizeBytes: objectBytes, RecoveryID: p.epoch, Footer: &metav1.ObjectFooter{
 		Version: 1, ClusterId: "C1", Shard: part.Shard, CreatedMs: end, Segments: []*metav1.FooterSegment{{
-			Entry: e, Topic: topic, TopicUuid: part.TopicUUID[:], Partition: uint32(number), Records: end - base,
+			Entry: e, Topic: topic, TopicUuid: []byte(part.topic), Partition: uint32(number), Records: end - base,
 		}},
 	}})
 	return e, part.Shard

@@ -46,7 +46,7 @@ func (m *mutation) sealSegments(c *metav1.SealSegments) *Rejection {
 	if r := m.checkNewPage(c); r != nil {
 		return r
 	}
-	if t, _ := m.TopicByUUID(known.TopicUUID); t.compacts() && !known.HasSealed() { // Otherwise no pass can be running.
+	if t := m.TopicOf(known); t.compacts() && !known.HasSealed() { // Otherwise no pass can be running.
 		return wrongState("topic %s is compacted, so its segments cannot be sealed", t.Name)
 	}
 	var sm summary

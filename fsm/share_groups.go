@@ -36,38 +36,41 @@ type ShareGroup struct {
 	changeID uint64
 	// topics maps the UUID of each topic to the generation of its subscription.
 	topics persistent.SortedMap[string, uint64]
+	// trashed is like topics, for the subscriptions that resume if their topic is restored. They keep their starts.
+	trashed persistent.SortedMap[string, uint64]
 	// starts is keyed by partition id. A partition without an entry starts at 0, in the generation of its topic.
 	starts persistent.Map[uint64, ShareStart]
 }
 
 func newShareGroup(name string) *ShareGroup {
-	return &ShareGroup{Name: name, topics: persistent.NewSortedMap[string, uint64](), starts: persistent.NewMap[uint64, ShareStart]()}
+	none := persistent.NewSortedMap[string, uint64]()
+	return &ShareGroup{Name: name, topics: none, trashed: none, starts: persistent.NewMap[uint64, ShareStart]()}
 }
 
 // generation returns the generation in which the group has added a topic, or 0 if it does not consume the topic.
-func (g *ShareGroup) generation(uuid [16]byte) uint64 {
-	generation, _ := g.topics.Get(string(uuid[:]))
+func (g *ShareGroup) generation(topic topicKey) uint64 {
+	generation, _ := g.topics.Get(string(topic))
 	return generation
 }
 
-func (g *ShareGroup) addTopic(uuid [16]byte, generation uint64) {
-	g.topics = g.topics.Set(string(uuid[:]), generation)
+func (g *ShareGroup) addTopic(topic topicKey, generation uint64) {
+	g.topics = g.topics.Set(string(topic), generation)
 }
 
 // HasTopic reports whether the group consumes a topic.
-func (g *ShareGroup) HasTopic(uuid [16]byte) bool { return g.generation(uuid) != 0 }
+func (g *ShareGroup) HasTopic(uuid [16]byte) bool { return g.generation(topicKey(uuid[:])) != 0 }
 
 // Start returns where the group starts in a partition. ok is false unless the group consumes the partition's topic.
 func (g *ShareGroup) Start(p *Partition) (start ShareStart, ok bool) {
-	if start, ok = g.starts.Get(p.ID); ok {
+	generation := g.generation(p.topic)
+	if start, ok = g.starts.Get(p.ID); ok && generation != 0 {
 		return start, true
 	}
-	generation := g.generation(p.TopicUUID)
 	return ShareStart{Generation: generation}, generation != 0
 }
 
 func (g *ShareGroup) removeTopic(t *Topic) {
-	g.topics = g.topics.Delete(string(t.UUID[:]))
+	g.topics, g.trashed = g.topics.Delete(string(t.key())), g.trashed.Delete(string(t.key()))
 	for _, id := range t.PartitionIDs {
 		g.starts = g.starts.Delete(id)
 	}
@@ -176,6 +179,11 @@ func (m *mutation) changeShareGroup(c *metav1.ChangeShareGroup) *Rejection {
 	}
 	g.changeID = c.GetId()
 	g.forgetDeletedTopics(c.GetForgetTopics()...)
+	for t := range m.trashedShareTopics(g) {
+		if slices.Contains(c.GetForgetTopics(), t.Name) {
+			g.removeTopic(t)
+		}
+	}
 	for _, b := range c.GetUnsubscribe() {
 		uuid, r := parseUUID(b)
 		if r != nil {
@@ -218,11 +226,10 @@ func (m *mutation) subscribe(g *ShareGroup, offsets []*metav1.ShareOffset) *Reje
 		if r != nil {
 			return r
 		}
-		if !g.HasTopic(p.TopicUUID) || g.generation(p.TopicUUID) == m.shareGeneration {
-			g.addTopic(p.TopicUUID, m.shareGeneration)
+		if generation := g.generation(p.topic); generation == 0 || generation == m.shareGeneration {
+			g.addTopic(p.topic, m.shareGeneration)
 			m.startAt(g, p, o)
-			t, _ := m.TopicByUUID(p.TopicUUID)
-			g.forgetDeletedTopics(t.Name)
+			g.forgetDeletedTopics(m.TopicOf(p).Name)
 		}
 	}
 	if g.topics.Len() == before {
@@ -240,7 +247,7 @@ func (m *mutation) restartSharePartitions(g *ShareGroup, offsets []*metav1.Share
 		if r != nil {
 			return r
 		}
-		if t, _ := m.TopicByUUID(p.TopicUUID); !g.HasTopic(t.UUID) {
+		if t := m.TopicOf(p); !g.HasTopic(t.UUID) {
 			return invalid("topic", "queue %s does not consume topic %s", quoteShort(g.Name), t.Name)
 		}
 		m.startAt(g, p, o)
@@ -252,14 +259,14 @@ func (m *mutation) startAt(g *ShareGroup, p *Partition, o *metav1.ShareOffset) {
 	start, _ := g.Start(p)
 	start.Drops = start.Drops.Max(ShareDropsOf(o.GetDrops()))
 	compactedEnd := p.CompactedEnd
-	if g.generation(p.TopicUUID) != m.shareGeneration { // After a reset, the removed records that were still unsettled count as dropped.
+	if g.generation(p.topic) != m.shareGeneration { // After a reset, the removed records that were still unsettled count as dropped.
 		compactedEnd = max(start.CompactedEnd, min(compactedEnd, start.Offset))
 	}
 	g.starts = g.starts.Set(p.ID, m.restartShare(start, offsetset.Below(o.GetOffset()), compactedEnd))
 }
 
 func (v *View) partitionOf(o *metav1.ShareOffset) (*Partition, *Rejection) {
-	p, ok := v.Partition(o.GetPartitionId())
+	p, ok := v.OpenPartition(o.GetPartitionId())
 	switch {
 	case !ok:
 		return nil, reject(reason.TopicNotFound, "the topic of partition id %d has been deleted", o.GetPartitionId())
@@ -272,22 +279,10 @@ func (v *View) partitionOf(o *metav1.ShareOffset) (*Partition, *Rejection) {
 func (v *View) countSharePartitions() (n int) {
 	for _, g := range v.shareGroups.All() {
 		for uuid := range g.topics.All() {
-			t, _ := v.TopicByUUID([16]byte([]byte(uuid)))
-			n += t.NumPartitions()
+			if t, ok := v.topicsByUUID.Get(uuid); ok {
+				n += t.NumPartitions()
+			}
 		}
 	}
 	return n
-}
-
-// unsubscribeAll removes a deleted topic from the share groups.
-func (m *mutation) unsubscribeAll(t *Topic) {
-	for name, g := range m.shareGroups.All() {
-		if g.HasTopic(t.UUID) {
-			g = new(*g)
-			if g.removeTopic(t); m.featureLevel >= FeatureLevelQueueAccounting {
-				g.noteDeletedTopic(t.Name)
-			}
-			m.shareGroups = m.shareGroups.Set(name, g)
-		}
-	}
 }

@@ -42,7 +42,7 @@ func (v *View) NewShareCopies(c *metav1.CopyShareOffsets) (offsets []*metav1.Sha
 		if r != nil {
 			continue
 		}
-		t, _ := v.TopicByUUID(p.TopicUUID)
+		t := v.TopicOf(p)
 		start, subscribed := v.ShareStart(c.GetGroup(), p.ID)
 		// After a promotion, a queue that an operator has deleted here must not come back.
 		if t.Mirror == nil || !subscribed && !t.Mirrored() {
@@ -109,7 +109,7 @@ func (v *View) logStartsOfNewTopics(g *ShareGroup, offsets []*metav1.ShareOffset
 	seen := make(map[[16]byte]bool)
 	for _, o := range offsets {
 		named, _ := v.Partition(o.GetPartitionId())
-		if t, _ := v.TopicByUUID(named.TopicUUID); !g.HasTopic(t.UUID) && !seen[t.UUID] {
+		if t := v.TopicOf(named); !g.HasTopic(t.UUID) && !seen[t.UUID] {
 			seen[t.UUID] = true
 			for _, id := range t.PartitionIDs {
 				p, _ := v.Partition(id)

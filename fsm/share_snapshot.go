@@ -18,10 +18,11 @@ func (sw *snapshotWriter) shareGroups(v *View) {
 	}
 	for name, g := range v.shareGroups.All() {
 		write(&metav1.ShareGroupItem{Group: name, ChangeId: g.changeID, DeletedTopics: g.DeletedTopics})
-		for _, t := range v.ShareTopics(g) {
+		for _, t := range slices.AppendSeq(v.ShareTopics(g), v.trashedShareTopics(g)) {
+			generation := max(g.generation(t.key()), g.suspendedGeneration(t))
 			for ids := range slices.Chunk(t.PartitionIDs, maxItemOffsets) {
 				for offsets := range g.offsetsOf(ids) {
-					write(&metav1.ShareGroupItem{Group: name, TopicUuid: t.UUID[:], Generation: g.generation(t.UUID), Offsets: offsets})
+					write(&metav1.ShareGroupItem{Group: name, TopicUuid: t.UUID[:], Generation: generation, Offsets: offsets})
 				}
 			}
 		}
@@ -77,9 +78,14 @@ func (b *viewBuilder) shareGroup(item *metav1.ShareGroupItem) error {
 	if !ok || !issued(item.GetGeneration()) {
 		return fmt.Errorf("share group %q: unknown topic %x or generation %d", g.Name, item.GetTopicUuid(), item.GetGeneration())
 	}
-	g.addTopic(t.UUID, item.GetGeneration())
+	key := t.key()
+	if t.Trashed() {
+		g.trashed = g.trashed.Set(string(key), item.GetGeneration())
+	} else {
+		g.addTopic(key, item.GetGeneration())
+	}
 	for _, o := range item.GetOffsets() {
-		if p, ok := b.partitions.Get(o.GetPartitionId()); !ok || p.TopicUUID != t.UUID || o.GetOffset() < 0 || !issued(o.GetGeneration()) {
+		if p, ok := b.partitions.Get(o.GetPartitionId()); !ok || p.topic != key || o.GetOffset() < 0 || !issued(o.GetGeneration()) {
 			return fmt.Errorf("share group %q: invalid start in topic %s: %v", g.Name, t.Name, o)
 		}
 		if _, err := offsetset.Decode(o.GetSettled()); err != nil {

@@ -184,10 +184,11 @@ func (sw *snapshotWriter) layout(v *View) {
 }
 
 func (sw *snapshotWriter) topics(v *View) {
-	for t := range v.Topics() {
+	for t := range v.StoredTopics() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Topic{Topic: &metav1.TopicItem{
 			Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, PartitionIds: t.PartitionIDs,
 			CompactionHeld: t.CompactionHeld, FirstProducerId: t.FirstProducerID, Mirror: t.Mirror,
+			Deletion: t.Deletion.proto(), RestoreId: t.RestoreID,
 		}}})
 		for _, id := range t.PartitionIDs {
 			if sw.err != nil {
@@ -203,7 +204,7 @@ func (sw *snapshotWriter) partition(p *Partition) {
 	item := &metav1.PartitionItem{
 		PartitionId:       p.ID,
 		Shard:             p.Shard,
-		TopicUuid:         p.TopicUUID[:],
+		TopicUuid:         []byte(p.topic),
 		Number:            uint32(p.Number),
 		LogStartOffset:    p.LogStart,
 		UploadedEndOffset: p.UploadedEnd,
@@ -244,6 +245,7 @@ func (sw *snapshotWriter) deletedTopics(v *View) {
 	for _, t := range v.DeletedTopics() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_DeletedTopic{DeletedTopic: &metav1.DeletedTopicItem{
 			Uuid: t.UUID[:], Name: t.Name, PartitionIds: t.PartitionIDs, PendingShards: t.PendingShards, DeletedMs: t.DeletedMs,
+			Evicted: t.Evicted,
 		}}})
 	}
 }

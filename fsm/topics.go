@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -39,8 +40,8 @@ func (m *mutation) createTopic(c *metav1.CreateTopic) *Rejection {
 	if _, ok := m.deleted.Get(string(uuid[:])); ok {
 		return nil
 	}
-	if t, ok := m.TopicByUUID(uuid); ok {
-		if t.Name != c.GetName() {
+	if t, ok := m.StoredTopic(uuid); ok {
+		if t.Name != c.GetName() && t.RestoreID == 0 {
 			return invalid("uuid", "already used by topic %s", t.Name)
 		}
 		return nil
@@ -56,7 +57,7 @@ func (m *mutation) createTopic(c *metav1.CreateTopic) *Rejection {
 	}
 	t := &Topic{Name: c.GetName(), UUID: uuid, Config: maps.Clone(c.GetConfig()), CreatedMs: c.GetTimeMs()}
 	t.FirstProducerID = m.firstProducerIDOf(t.Name)
-	if r := m.addPartitions(t, int(c.GetPartitions())); r != nil {
+	if r := m.addPartitions(t, int(c.GetPartitions()), c.GetTimeMs()); r != nil {
 		return r
 	}
 	m.setTopic(t)
@@ -71,18 +72,20 @@ func (m *mutation) setTopic(t *Topic) {
 
 // addPartitions grows a topic to n partitions. The topic must not be in a View yet. New partitions are assigned to
 // shards round robin, in placementOrder. If a deleted topic of the same name had a partition with the same number, that
-// partition's shard is reused instead.
-func (m *mutation) addPartitions(t *Topic, n int) *Rejection {
-	if total := m.partitions.Len() + n - len(t.PartitionIDs); total > MaxTotalPartitions {
+// partition's shard is reused instead. The trash never keeps a topic from growing. nowMs is 0 if the time is unknown.
+func (m *mutation) addPartitions(t *Topic, n int, nowMs int64) *Rejection {
+	total := m.NumPartitions() + n - len(t.PartitionIDs)
+	if total > MaxTotalPartitions {
 		return invalid("partitions", "the cluster would have %d partitions; the limit is %d", total, MaxTotalPartitions)
 	}
+	m.evictTrash(MaxTotalPartitions-total, nowMs)
 	ids := make([]uint64, len(t.PartitionIDs), n)
 	copy(ids, t.PartitionIDs)
 	previous := m.placements.shards(t.Name)
 	if n >= len(previous) {
 		m.placements.remove(t.Name)
 	}
-	order, shards := m.placementOrder(), m.layout.edit()
+	order, shards, key := m.placementOrder(), m.layout.edit(), t.key()
 	for i := 0; len(ids) < n; i++ {
 		id := m.nextPartition
 		m.nextPartition++
@@ -93,11 +96,11 @@ func (m *mutation) addPartitions(t *Topic, n int) *Rejection {
 		shards[h.shard].partitions++
 		m.journal.partitions.add(m.index, id)
 		m.partitions = m.partitions.Set(id, &Partition{
-			ID:        id,
-			TopicUUID: t.UUID,
-			Shard:     h.shard,
-			Number:    int32(len(ids)),
+			ID:     id,
+			Shard:  h.shard,
+			Number: int32(len(ids)),
 
+			topic:       key,
 			epochOffset: h.epochOffset,
 		})
 		ids = append(ids, id)
@@ -139,7 +142,7 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 		if n < int64(len(t.PartitionIDs)) || n > MaxPartitions {
 			return invalid("partitions", "got %d; must be between the current count %d and %d", n, len(t.PartitionIDs), MaxPartitions)
 		}
-		if r := m.addPartitions(t, int(n)); r != nil {
+		if r := m.addPartitions(t, int(n), 0); r != nil {
 			return r
 		}
 	}
@@ -148,42 +151,51 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 	return nil
 }
 
-// deleteTopic deletes a topic and leaves a tombstone until every shard has purged it. All shards take part, because any
-// of them may hold committed offsets for the topic. Deleting an unknown UUID succeeds.
+// deleteTopic moves a topic to the trash, or deletes it permanently. Deleting an unknown UUID succeeds.
 func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	uuid, r := parseUUID(c.GetUuid())
 	if r != nil {
 		return r
 	}
-	t, ok := m.TopicByUUID(uuid)
+	t, ok := m.StoredTopic(uuid)
 	if !ok {
 		return nil
 	}
-	if t.Name != c.GetName() {
-		return invalid("name", "the UUID belongs to topic %s", t.Name)
-	}
-	if r := m.checkDeletable(t); r != nil {
+	if r := m.checkDeletion(t, c); r != nil {
 		return r
 	}
-	if m.Copying(t) {
-		return reject(reason.TopicMirrored, "mirror %s copies topic %s; pause or promote the topic before deleting it", t.Mirror.GetMirror(), t.Name)
+	// The source of a mirror still has the records of a copy.
+	if c.GetExpiresMs() == 0 || m.featureLevel < FeatureLevelUndelete || t.Mirrored() {
+		m.removeTopic(t, c.GetTimeMs())
+	} else if !t.Trashed() {
+		m.trashTopic(t, c)
+		m.evictTrash(MaxTrashedPartitions, c.GetTimeMs())
 	}
-	m.removeTopic(t, c.GetTimeMs())
 	if t.Mirror != nil {
 		m.forgetMirroredTopic(t)
 	}
 	return nil
 }
 
-func (m *mutation) removeTopic(t *Topic, nowMs int64) {
+func (v *View) checkDeletion(t *Topic, c *metav1.DeleteTopic) *Rejection {
+	switch {
+	case t.RestoreID != c.GetRestoreId():
+		return reject(reason.TopicNotFound, "topic %s was deleted and has been restored since, so this request did not delete it", t.Name)
+	case t.Name != c.GetName():
+		return invalid("name", "the UUID belongs to topic %s", t.Name)
+	case v.Copying(t):
+		return reject(reason.TopicMirrored, "mirror %s copies topic %s; pause or promote the topic before deleting it", t.Mirror.GetMirror(), t.Name)
+	}
+	return cmp.Or(v.checkDeletable(t), validateString("deleted_by", c.GetDeletedBy(), false))
+}
+
+// releaseName is the part of a deletion that clients can observe. It frees the name of a live topic, and records what a
+// successor needs.
+func (m *mutation) releaseName(t *Topic, nowMs int64) {
 	homes, shards := make([]home, len(t.PartitionIDs)), m.layout.edit()
-	for number, id := range t.PartitionIDs {
-		p, _ := m.Partition(id)
-		homes[number] = home{shard: p.Shard, epochOffset: p.epochOffset}
+	for p := range m.PartitionsOf(t) {
+		homes[p.Number] = home{shard: p.Shard, epochOffset: p.epochOffset}
 		shards[p.Shard].partitions--
-		m.releaseSegments(p.Segments, nowMs)
-		m.enqueue(id, p.Segments, nowMs)
-		m.partitions = m.partitions.Delete(id)
 	}
 	if m.featureLevel >= FeatureLevelSafeguards {
 		m.freshProducerID = m.nextProducerID
@@ -193,18 +205,34 @@ func (m *mutation) removeTopic(t *Topic, nowMs int64) {
 	} else if m.featureLevel >= FeatureLevelKafkaRules {
 		m.placements.add(t.Name, homes, m.freshProducerID, 0)
 	}
-	m.pruneMoves(nowMs)
 	m.unsubscribeAll(t)
 	m.journal.topics.add(m.index, t.Name)
 	m.topics = m.topics.Delete(t.Name)
-	m.topicsByUUID = m.topicsByUUID.Delete(string(t.UUID[:]))
-	m.deleted = m.deleted.Set(string(t.UUID[:]), &DeletedTopic{
-		UUID:          t.UUID,
-		Name:          t.Name,
-		PartitionIDs:  t.PartitionIDs,
-		PendingShards: m.ShardNumbers(),
-		DeletedMs:     nowMs,
-	})
+}
+
+// removeTopic permanently deletes a live or a trashed topic. It returns the tombstone, which remains until every shard has purged
+// the topic. All shards take part, because any of them may hold committed offsets for it.
+func (m *mutation) removeTopic(t *Topic, nowMs int64) *DeletedTopic {
+	unreadableMs := nowMs
+	if t.Trashed() {
+		// The deadline of a purge counts from the deletion, so that the window does not extend it.
+		unreadableMs = t.Deletion.DeletedMs
+		nowMs = cmp.Or(nowMs, unreadableMs)
+		m.trash.remove(t)
+	} else {
+		m.releaseName(t, nowMs)
+	}
+	for p := range m.PartitionsOf(t) {
+		m.releaseSegments(p.Segments, unreadableMs)
+		m.enqueue(p.ID, p.Segments, unreadableMs)
+		m.partitions = m.partitions.Delete(p.ID)
+	}
+	m.pruneMoves(nowMs)
+	m.discardShareStarts(t)
+	m.topicsByUUID = m.topicsByUUID.Delete(string(t.key()))
+	tombstone := &DeletedTopic{UUID: t.UUID, Name: t.Name, PartitionIDs: t.PartitionIDs, PendingShards: m.ShardNumbers(), DeletedMs: nowMs}
+	m.deleted = m.deleted.Set(string(t.key()), tombstone)
+	return tombstone
 }
 
 // purgeTopic records that a shard has purged a deleted topic. The tombstone is removed once every shard has done so.
@@ -215,7 +243,7 @@ func (m *mutation) purgeTopic(c *metav1.PurgeTopic) *Rejection {
 	}
 	known, ok := m.deleted.Get(string(uuid[:]))
 	if !ok {
-		if t, live := m.TopicByUUID(uuid); live {
+		if t, stored := m.StoredTopic(uuid); stored {
 			return wrongState("topic %s is not deleted", t.Name)
 		}
 		return nil

@@ -73,6 +73,11 @@ type Topic struct {
 	FirstProducerID int64
 	// Mirror is set if an existing mirror has created the topic, even after the promotion. Callers must not modify it.
 	Mirror *metav1.TopicMirror
+	// Deletion is set while the topic is in the trash. Name is then its former name.
+	Deletion *Deletion
+	// RestoreID identifies the topic's last restore from the trash, and is 0 if there was none. A deletion and a restore name the
+	// value that their proposer saw, so that a late retry changes nothing.
+	RestoreID uint64
 }
 
 // NumPartitions returns how many partitions the topic has.
@@ -81,10 +86,9 @@ func (t *Topic) NumPartitions() int { return len(t.PartitionIDs) }
 // Partition holds a partition's shard and the manifest of its segments in the object store. It is immutable once it is
 // in a View.
 type Partition struct {
-	ID        uint64
-	TopicUUID [16]byte
-	Shard     uint32
-	Number    int32
+	ID     uint64
+	Shard  uint32
+	Number int32
 	// LogStart is the log start offset.
 	LogStart int64
 	// UploadedEnd is the end offset of the last uploaded segment. It never decreases.
@@ -102,8 +106,9 @@ type Partition struct {
 	// Pinned excludes the partition from the balancer's moves.
 	Pinned bool
 
-	epochOffset  int32 // see View.LeaderEpoch
-	promotedEnd  int64 // see View.MirroredEnd
+	topic        topicKey // see View.TopicOf
+	epochOffset  int32    // see View.LeaderEpoch
+	promotedEnd  int64    // see View.MirroredEnd
 	segmentBytes int64
 	trimmedMs    int64 // when LogStart last advanced, if it is inside a page reference
 }
@@ -128,7 +133,7 @@ func (p *Partition) FindSegment(offset int64) (*Segment, bool) {
 	return &p.Segments[i], true
 }
 
-// DeletedTopic is the tombstone of a topic. It remains until all shards have purged the topic.
+// DeletedTopic is the tombstone of a topic that was deleted permanently. It remains until all shards have purged the topic.
 type DeletedTopic struct {
 	UUID         [16]byte
 	Name         string
@@ -136,6 +141,8 @@ type DeletedTopic struct {
 	// PendingShards lists the shards that have not purged the topic yet, in ascending order.
 	PendingShards []uint32
 	DeletedMs     int64
+	// Evicted means that the topic was removed from the trash before its window ended, to keep a limit.
+	Evicted bool
 }
 
 // DroppedObject is an object that is marked for deletion. A CommitSegments command that names it is rejected.

@@ -38,8 +38,9 @@ type View struct {
 	moves   moves
 	scaling Scaling
 
-	topics       persistent.SortedMap[string, *Topic]
-	topicsByUUID persistent.Map[string, *Topic]
+	topics       persistent.SortedMap[string, *Topic] // the live topics, by name
+	topicsByUUID persistent.Map[string, *Topic]       // the live and the trashed topics
+	trash        trash
 	partitions   persistent.Map[uint64, *Partition]
 	deleted      persistent.SortedMap[string, *DeletedTopic] // by UUID
 	placements   placements
@@ -153,53 +154,6 @@ func (v *View) Shards() []*Shard {
 	return all
 }
 
-// Topic returns a topic by its name.
-func (v *View) Topic(name string) (*Topic, bool) { return v.topics.Get(name) }
-
-// TopicByUUID returns a topic by its UUID. It returns false if the UUID is unknown or the topic was deleted.
-func (v *View) TopicByUUID(uuid [16]byte) (*Topic, bool) { return v.topicsByUUID.Get(string(uuid[:])) }
-
-// Topics iterates over all topics in order of their names.
-func (v *View) Topics() iter.Seq[*Topic] {
-	return persistent.Values(v.topics.All())
-}
-
-// NumTopics returns the number of topics.
-func (v *View) NumTopics() int { return v.topics.Len() }
-
-// NumPartitions returns the total number of partitions.
-func (v *View) NumPartitions() int { return v.partitions.Len() }
-
-// Partition returns a partition by its id. It returns false if the id is unknown or the topic was deleted.
-func (v *View) Partition(id uint64) (*Partition, bool) { return v.partitions.Get(id) }
-
-// PartitionName returns a partition's topic name and number. It returns false if the partition does not exist.
-func (v *View) PartitionName(id uint64) (topic string, number int32, ok bool) {
-	p, ok := v.Partition(id)
-	if !ok {
-		return "", 0, false
-	}
-	t, ok := v.TopicByUUID(p.TopicUUID)
-	if !ok {
-		return "", 0, false
-	}
-	return t.Name, p.Number, true
-}
-
-// PartitionID is the inverse of PartitionName.
-func (v *View) PartitionID(topic string, number int32) (id uint64, ok bool) {
-	t, ok := v.Topic(topic)
-	if !ok || number < 0 || int(number) >= len(t.PartitionIDs) {
-		return 0, false
-	}
-	return t.PartitionIDs[number], true
-}
-
-// DeletedTopics returns the topic tombstones, sorted by UUID. The caller owns the slice.
-func (v *View) DeletedTopics() []*DeletedTopic {
-	return slices.AppendSeq(make([]*DeletedTopic, 0, v.deleted.Len()), persistent.Values(v.deleted.All()))
-}
-
 // DroppedObjects iterates over the objects that are marked for deletion, in order of their names.
 func (v *View) DroppedObjects() iter.Seq[DroppedObject] {
 	return func(yield func(DroppedObject) bool) {
@@ -277,10 +231,10 @@ func (v *View) ObjectDeadSinceMs(name string) int64 {
 	return o.deadSinceMs
 }
 
-// SameTopics reports whether two views have the same topics, tombstones, nodes and desired replicas. It ignores changes
-// made by uploads, retention, the janitor and producer id allocation. It takes constant time.
+// SameTopics reports whether two views have the same topics, trash, tombstones, nodes and desired replicas. It ignores
+// changes made by uploads, retention, the janitor and producer id allocation. It takes constant time.
 func (v *View) SameTopics(o *View) bool {
-	return v.SamePlacement(o) && v.topics == o.topics && v.deleted == o.deleted
+	return v.SamePlacement(o) && v.topics == o.topics && v.trash == o.trash && v.deleted == o.deleted
 }
 
 // SamePlacement reports whether two views have the same cluster id, nodes, shard states and desired replicas, and no

@@ -17,6 +17,7 @@ type viewBuilder struct {
 	v            View
 	topics       *immutable.SortedMapBuilder[string, *Topic]
 	topicsByUUID *immutable.MapBuilder[string, *Topic]
+	trash        trash
 	partitions   *immutable.MapBuilder[uint64, *Partition]
 	deleted      *immutable.SortedMapBuilder[string, *DeletedTopic]
 	objects      *immutable.SortedMapBuilder[string, object]
@@ -31,13 +32,14 @@ type viewBuilder struct {
 	shareGroups  persistent.SortedMap[string, *ShareGroup]
 
 	lastPartition *Partition        // the most recent partition; later items may add segments to it
-	names         map[string]string // interned object names
+	names         map[string]string // interned object names and topic keys
 }
 
 func newViewBuilder() *viewBuilder {
 	return &viewBuilder{
 		topics:       immutable.NewSortedMapBuilder[string, *Topic](nil),
 		topicsByUUID: immutable.NewMapBuilder[string, *Topic](immutable.NewHasher("")),
+		trash:        trash{topics: persistent.NewSortedMap[string, *Topic]()},
 		partitions:   immutable.NewMapBuilder[uint64, *Partition](immutable.NewHasher(uint64(0))),
 		deleted:      immutable.NewSortedMapBuilder[string, *DeletedTopic](nil),
 		objects:      immutable.NewSortedMapBuilder[string, object](nil),
@@ -58,6 +60,7 @@ func (b *viewBuilder) view() *View {
 	v := b.v
 	v.topics = persistent.BuildSorted(b.topics)
 	v.topicsByUUID = persistent.Build(b.topicsByUUID)
+	v.trash = b.trash
 	v.partitions = persistent.Build(b.partitions)
 	v.deleted = persistent.BuildSorted(b.deleted)
 	v.objects = persistent.BuildSorted(b.objects)
@@ -228,13 +231,21 @@ func (b *viewBuilder) topic(t *metav1.TopicItem) error {
 	if r != nil {
 		return r
 	}
-	topic := &Topic{
+	b.addTopic(&Topic{
 		Name: t.GetName(), UUID: uuid, Config: t.GetConfig(), CreatedMs: t.GetCreatedMs(), PartitionIDs: t.GetPartitionIds(),
 		CompactionHeld: t.GetCompactionHeld(), FirstProducerID: t.GetFirstProducerId(), Mirror: t.GetMirror(),
-	}
-	b.topics.Set(topic.Name, topic)
-	b.topicsByUUID.Set(string(uuid[:]), topic)
+		Deletion: newDeletion(t.GetDeletion()), RestoreID: t.GetRestoreId(),
+	})
 	return nil
+}
+
+func (b *viewBuilder) addTopic(t *Topic) {
+	if t.Trashed() {
+		b.trash.add(t)
+	} else {
+		b.topics.Set(t.Name, t)
+	}
+	b.topicsByUUID.Set(string(t.key()), t)
 }
 
 func (b *viewBuilder) partition(p *metav1.PartitionItem) error {
@@ -275,7 +286,6 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 	}
 	b.lastPartition = &Partition{
 		ID:           p.GetPartitionId(),
-		TopicUUID:    uuid,
 		Shard:        p.GetShard(),
 		Number:       int32(p.GetNumber()),
 		LogStart:     p.GetLogStartOffset(),
@@ -285,6 +295,7 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 		Tombstones:   Tombstones{End: p.GetTombstonesEndOffset(), SinceMs: p.GetTombstonesSinceMs(), Expired: p.GetTombstonesExpired()},
 		MovedMs:      p.GetMovedMs(),
 		Pinned:       p.GetPinned(),
+		topic:        topicKey(b.intern(string(uuid[:]))),
 		epochOffset:  p.GetEpochOffset(),
 		promotedEnd:  p.GetPromotedEndOffset(),
 		trimmedMs:    p.GetTrimmedMs(),
@@ -304,6 +315,7 @@ func (b *viewBuilder) deletedTopic(t *metav1.DeletedTopicItem) error {
 		PartitionIDs:  t.GetPartitionIds(),
 		PendingShards: t.GetPendingShards(),
 		DeletedMs:     t.GetDeletedMs(),
+		Evicted:       t.GetEvicted(),
 	})
 	return nil
 }

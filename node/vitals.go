@@ -50,7 +50,7 @@ func (n *Node) startVitals(ctx context.Context, st *stack) error {
 // have moved to an archive that no node can read.
 func newestObject(view *fsm.View) (name string) {
 	var newestMs int64
-	for t := range view.Topics() {
+	for t := range view.StoredTopics() {
 		for p := range locate.PartitionsOf(view, t.PartitionIDs) {
 			if len(p.Segments) == 0 {
 				continue

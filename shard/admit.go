@@ -22,8 +22,8 @@ import (
 // recovery, and InitProducer assigns those producers a new id. Kafka producers are exempt, because they would keep
 // their id after the rejection and could never write again. They are treated as new producers instead.
 func (s *Shard) rejectReason(view *fsm.View, b *AppendBatch) reason.Reason {
-	p, known := view.Partition(b.PartitionID)
-	if !known && view.PartitionDeleted(b.PartitionID) {
+	p, known := view.OpenPartition(b.PartitionID)
+	if !known && view.PartitionClosed(b.PartitionID) {
 		return reason.PartitionNotFound
 	}
 	if id := b.Data.ProducerID(); b.Rules == NativeRules && id >= 0 && id < view.FirstProducerID() {

@@ -64,6 +64,7 @@ const (
 	kindSteps          entryKind = 9
 	kindMove           entryKind = 10
 	kindAdvance        entryKind = 11
+	kindForget         entryKind = 12
 )
 
 var (
@@ -162,8 +163,11 @@ func encodeUploaded(timeMs int64, ends []uploadedEnd) []byte {
 	return dst
 }
 
-func encodeDrop(timeMs int64, ids []uint64) []byte {
-	dst := appendHeader(make([]byte, 0, entryHeaderBytes+8*len(ids)), kindDrop, timeMs)
+func encodeDrop(timeMs int64, ids []uint64) []byte { return encodePartitionIDs(kindDrop, timeMs, ids) }
+
+// encodePartitionIDs encodes an entry of kindDrop or kindForget, whose bodies have the same layout.
+func encodePartitionIDs(kind entryKind, timeMs int64, ids []uint64) []byte {
+	dst := appendHeader(make([]byte, 0, entryHeaderBytes+8*len(ids)), kind, timeMs)
 	for _, id := range ids {
 		dst = binary.BigEndian.AppendUint64(dst, id)
 	}
@@ -179,7 +183,7 @@ func entryHeader(data []byte) (kind entryKind, timeMs int64, body []byte, err er
 		return 0, 0, nil, fmt.Errorf("%w: version %d", errEntryVersion, data[0])
 	}
 	kind = entryKind(data[1])
-	if kind < kindAppend || kind > kindAdvance {
+	if kind < kindAppend || kind > kindForget {
 		return 0, 0, nil, fmt.Errorf("%w: kind %d", errEntryVersion, data[1])
 	}
 	return kind, int64(binary.BigEndian.Uint64(data[2:])), data[entryHeaderBytes:], nil

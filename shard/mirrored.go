@@ -29,7 +29,7 @@ func (s *Shard) runAdvances(ctx context.Context) {
 		view := s.cfg.Metadata.View()
 		ids, ok := view.PartitionsChangedSince(cursor)
 		if !ok {
-			for t := range view.Topics() {
+			for t := range view.StoredTopics() {
 				ids = append(ids, t.PartitionIDs...)
 			}
 		}
@@ -119,13 +119,16 @@ func (s *Shard) CatchUp(ctx context.Context, partitionID uint64) (err error) {
 }
 
 // admissionView returns the view by which the leader admits batches. It waits for a barrier if a stale view could admit a
-// batch to a mirrored partition, or reject a batch permanently although its topic has been promoted. Writes to
-// ordinary topics never wait, so they continue while this node cannot reach the metadata leader.
+// batch to a mirrored partition, or reject a batch permanently although its topic has been promoted or restored.
+// Writes to ordinary topics never wait, so they continue while this node cannot reach the metadata leader.
 func (s *Shard) admissionView(ctx context.Context, batches []AppendBatch) (*fsm.View, error) {
 	view := s.cfg.Metadata.View()
 	for i := range batches {
 		id := batches[i].PartitionID
 		if t, mirrored := view.MirroredTopic(id); mirrored && !t.Promoting() || batches[i].Mirrored && isNewer(view, id) {
+			return s.currentView(ctx)
+		}
+		if view.NumTrashedPartitions() > 0 && view.PartitionClosed(id) && !view.PartitionDeleted(id) {
 			return s.currentView(ctx)
 		}
 	}

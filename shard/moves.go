@@ -302,6 +302,7 @@ func checkHandOver(body []byte) (*metav1.ShardMove, error) {
 func (s *Shard) retireIfDrained(ctx context.Context) error {
 	view, number := s.cfg.Metadata.View(), s.cfg.Shard
 	if view.ShardState(number) != fsm.ShardDraining || view.ShardPartitions(number) > 0 || len(view.SlotsOf(number)) > 0 ||
+		view.ShardHasTrash(number) ||
 		slices.ContainsFunc(view.OpenMoves(), func(mv *fsm.Move) bool { return mv.To == number }) {
 		return nil
 	}

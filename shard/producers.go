@@ -202,6 +202,11 @@ func (ps *producers) removeOldest(l *list.List, nowMs int64, inTransaction func(
 		l.MoveToBack(l.Front())
 		return
 	}
+	ps.forget(p)
+}
+
+// forget removes a producer, and lets it resume at any sequence.
+func (ps *producers) forget(p *producerState) {
 	ps.remove(p)
 	if id := p.key.partitionID; p.tracked && !p.isKeyed() { // a keyed write has no second batch
 		ps.forgotten[id] = ps.forgotten[id].add(p.key.producerID, p.epoch)

@@ -30,7 +30,7 @@ func (s *Shard) seedPartitions(ctx context.Context, view *fsm.View) ([]*metav1.S
 	var seeds []*metav1.ShardPartition
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(recoveryConcurrency)
-	for t := range view.Topics() {
+	for t := range view.StoredTopics() {
 		for _, id := range t.PartitionIDs {
 			p, ok := view.Partition(id)
 			if !ok || p.Shard != s.cfg.Shard || p.NextBase() == 0 {

@@ -1,9 +1,11 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -25,16 +27,16 @@ const (
 	withholdRecords             // as Kafka does
 )
 
-// account is the last step of every read. It checks the permissions again, because the read may have waited, charges the
-// quota, and counts the bytes for the balancer. It returns false if the rule withholds all records.
+// account is the last step of every read. It checks the permissions and the topic again, because the read may have waited,
+// charges the quota, and counts the bytes for the balancer. It returns false if the rule withholds all records.
 //
 // The number of records is known only once the front end has decoded or filtered the batches, so the front end calls
 // Config.CountRecords itself.
 func (rd *Reader) account(ctx context.Context, rule quotaRule, group string, s served) bool {
-	total := 0
+	view, total := rd.meta.View(), 0
 	for i := range s.partitions {
 		if ref, bytes, ok := s.part(i); ok {
-			if err := rd.stillMayRead(ctx, ref.Topic.Name, group); err != nil {
+			if err := cmp.Or(rd.stillMayRead(ctx, ref.Topic.Name, group), checkOpen(view, ref)); err != nil {
 				s.deny(i, err)
 				continue
 			}
@@ -52,6 +54,15 @@ func (rd *Reader) account(ctx context.Context, rule quotaRule, group string, s s
 		}
 	}
 	return true
+}
+
+// checkOpen returns an error if the topic of a read has been deleted since the read found it. The shards still have the records
+// of a trashed topic. A restore under another name ends the read too, because that name has other ACLs.
+func checkOpen(view *fsm.View, ref locate.PartitionRef) error {
+	if t := view.TopicOf(ref.Partition); t.Trashed() || t.Name != ref.Topic.Name {
+		return locate.TopicNotFound(ref.Topic.Name)
+	}
+	return nil
 }
 
 // accountPartition accounts for a gRPC or HTTP read. If it fails, the records must not be sent.

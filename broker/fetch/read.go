@@ -80,7 +80,7 @@ func (rd *Reader) readStored(ctx context.Context, ref locate.PartitionRef, q rea
 			if ref.Partition = rd.locator.Relocate(p); ref.Partition != p {
 				continue
 			}
-			if rd.meta.View().PartitionDeleted(p.ID) {
+			if rd.meta.View().PartitionClosed(p.ID) {
 				return ReadResult{}, locate.TopicNotFound(ref.Topic.Name)
 			}
 			if err := pause.For(ctx, readRetryDelay); err != nil {

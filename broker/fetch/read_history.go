@@ -105,8 +105,7 @@ func storeOutage(err error) error {
 // isRecentCopy reports whether a mirror has just copied a segment. Copies bypass the shard's log, so a reader that follows
 // the topic gets each of them from the object store, however large the cache is.
 func (rd *Reader) isRecentCopy(p *fsm.Partition, s *fsm.Segment) bool {
-	t, ok := rd.meta.View().TopicByUUID(p.TopicUUID)
-	if !ok || !t.Mirrored() {
+	if !rd.meta.View().TopicOf(p).Mirrored() {
 		return false
 	}
 	firstMs, _ := s.UploadTimes()

@@ -41,7 +41,7 @@ func (m *Monitor) seriesOf(view *fsm.View, positions group.Positions) (known []S
 	defer m.mu.Unlock()
 	g := m.groups[positions.Group]
 	for id, position := range positions.Partitions {
-		p, ok := view.Partition(id)
+		p, ok := view.OpenPartition(id)
 		if !ok {
 			continue
 		}

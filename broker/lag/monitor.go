@@ -211,7 +211,7 @@ func (m *Monitor) plan(view *fsm.View, groups []group.Positions) (items []*item,
 		maps.DeleteFunc(g.tracks, func(id uint64, _ *track) bool { _, ok := positions.Partitions[id]; return !ok })
 		m.tracks += len(g.tracks)
 		for id, position := range positions.Partitions {
-			p, ok := view.Partition(id)
+			p, ok := view.OpenPartition(id)
 			t := g.tracks[id]
 			if !ok || t == nil && m.tracks >= maxTracks {
 				continue

@@ -65,8 +65,8 @@ func (s *Service) stillMayRead(ctx context.Context, r access.Resource) error {
 }
 
 func partitionByID(view *fsm.View, id uint64) (ref locate.PartitionRef, ok bool) {
-	if ref.Partition, ok = view.Partition(id); ok {
-		ref.Topic, ok = view.TopicByUUID(ref.Partition.TopicUUID)
+	if ref.Partition, ok = view.OpenPartition(id); ok {
+		ref.Topic = view.TopicOf(ref.Partition)
 	}
 	return ref, ok
 }

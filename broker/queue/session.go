@@ -89,7 +89,7 @@ func (se *Session) remember(parts []*PartitionFetch) (open bool) {
 	}
 	if len(se.leaders) > known { // A session can outlive any number of topics.
 		view := se.s.meta.View()
-		maps.DeleteFunc(se.leaders, func(id uint64, _ *share.Leader) bool { return view.PartitionDeleted(id) })
+		maps.DeleteFunc(se.leaders, func(id uint64, _ *share.Leader) bool { return view.PartitionClosed(id) })
 	}
 	return !se.closed
 }

@@ -66,7 +66,7 @@ func (r *Router) queuePartitions(ctx context.Context, view *fsm.View, keys []sha
 	for i, report := range reports {
 		out[i] = report.result
 		if p, ok := view.Partition(keys[i].PartitionID); ok {
-			t, _ := view.TopicByUUID(p.TopicUUID)
+			t := view.TopicOf(p)
 			out[i].Topic, out[i].Partition = t.Name, p.Number
 		}
 	}
@@ -184,7 +184,7 @@ func (r *Router) Unsettled(ctx context.Context, view *fsm.View, q UnsettledQuery
 		records = res.GetRecords()
 		return err
 	})
-	topic, _ := view.TopicByUUID(q.Partition.TopicUUID)
+	topic := view.TopicOf(q.Partition)
 	for _, record := range records {
 		record.Topic, record.Partition = topic.Name, q.Partition.Number
 	}

@@ -218,7 +218,7 @@ func (s *Scrubber) rewritePage(ctx context.Context, view *fsm.View, refs []*fsm.
 // reportLost describes a reference to a lost page. It logs the range and records an event, unless the range is known.
 func (s *Scrubber) reportLost(view *fsm.View, ref *fsm.Reference, cause error, known []lostRange) lostRange {
 	p, _ := view.Partition(ref.PartitionID)
-	t, _ := view.TopicByUUID(p.TopicUUID)
+	t := view.TopicOf(p)
 	r := lostRange{t.Name, p.Number, fmt.Sprintf("%d-%d", ref.BaseOffset, ref.EndOffset-1), ref.Page.Segments}
 	if slices.Contains(known, r) {
 		return r

@@ -94,7 +94,7 @@ func (s *Scrubber) ledShards() map[uint32]bool {
 // partitions iterates over the partitions of all topics.
 func partitions(view *fsm.View) iter.Seq[*fsm.Partition] {
 	return func(yield func(*fsm.Partition) bool) {
-		for t := range view.Topics() {
+		for t := range view.StoredTopics() {
 			for _, id := range t.PartitionIDs {
 				if p, ok := view.Partition(id); ok && !yield(p) {
 					return

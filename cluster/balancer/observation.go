@@ -106,7 +106,7 @@ func (o *observation) describeShard(number uint32, measured ShardLoad) ShardLoad
 		Partitions: o.view.ShardPartitions(number), Slots: len(o.view.SlotsOf(number)),
 	}
 	for _, load := range measured.Busiest {
-		p, ok := o.view.Partition(load.ID)
+		p, ok := o.view.OpenPartition(load.ID)
 		if !ok || p.Shard != number {
 			s.Traffic = s.Traffic.minus(load.Traffic) // It must not be attributed to the partitions that remain.
 			continue

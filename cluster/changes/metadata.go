@@ -76,6 +76,13 @@ func recordChanges(log *events.Log, before, after *fsm.View) {
 			Message: fmt.Sprintf("The cluster switched to feature level %d, which all of its nodes support.", level),
 		}))
 	}
+	for _, t := range after.EvictedSince(before) {
+		log.Record(keyed(events.Event{
+			Kind: events.KindStorage, Severity: events.Warning,
+			Message: fmt.Sprintf("The deleted topic %s (%x) can no longer be restored. It was the smallest in the trash, "+
+				"which had reached a limit on partitions.", t.Name, t.UUID[:4]),
+		}))
+	}
 	recordMirrors(log, before, after)
 	recordShrink(log, before, after)
 	if after.SamePlacement(before) {

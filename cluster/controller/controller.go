@@ -39,8 +39,9 @@ type Controller struct {
 	janitor       *janitor
 	lastTrimmedID uint64 // id of the last partition that retention trimmed
 	startedAt     time.Time
-	// uploadTimes and tombstoneTimes belong to the goroutine of retention.
+	// uploadTimes, tombstoneTimes and deletionTimes belong to the goroutine of retention.
 	uploadTimes, tombstoneTimes partitionTimes
+	deletionTimes               topicTimes
 
 	clockMu sync.Mutex
 	clock   clockWatch // guarded by clockMu

@@ -124,7 +124,7 @@ func (p *planner) withoutFailedTargets(from uint32, targets []uint32) []uint32 {
 // partitionMoves returns moves that distribute the partitions of a shard over the targets, largest move first. Each
 // partition goes to the target with the fewest partitions of its topic, and then with the fewest partitions overall.
 func (p *planner) partitionMoves(from uint32, targets []uint32) []fsm.Move {
-	if p.view.ShardPartitions(from) == 0 {
+	if p.view.ShardPartitions(from) == 0 && !p.view.ShardHasTrash(from) {
 		return nil
 	}
 	total, ofTopic := make([]int, p.view.NumShards()), make([]int, p.view.NumShards())
@@ -140,7 +140,7 @@ func (p *planner) partitionMoves(from uint32, targets []uint32) []fsm.Move {
 		}
 	}
 	assigned := make(map[uint32][]uint64)
-	for t := range p.view.Topics() {
+	for t := range p.view.StoredTopics() {
 		clear(ofTopic)
 		var leaving []uint64
 		for _, id := range t.PartitionIDs {

@@ -143,12 +143,15 @@ func (c *Controller) applyRetention(ctx context.Context) {
 	view := c.cfg.Metadata.View()
 	c.uploadTimes.Sweep()
 	c.tombstoneTimes.Sweep()
+	c.deletionTimes.Sweep()
 	trims := c.planTrims(ctx, view, now.UnixMilli())
 	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), &c.tombstoneTimes, now.UnixMilli(), c.cfg.ObjectGrace)
-	if len(trims)+len(expiries) > 0 && c.clockDiffersFromMajority(ctx) {
+	topics := expiredTopics(view, &c.deletionTimes, now.UnixMilli())
+	if len(trims)+len(expiries)+len(topics) > 0 && c.clockDiffersFromMajority(ctx) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock differs from the clocks of most other nodes", "time", now.String())
 		return
 	}
+	c.expireTopics(ctx, view, topics, now.UnixMilli())
 	c.trim(ctx, view, trims)
 	c.expireTombstones(ctx, view.FeatureLevel(), expiries)
 }

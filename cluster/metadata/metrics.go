@@ -78,6 +78,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.leader
 	ch <- c.logBytes
 	ch <- c.logCache
+	describeTrash(ch)
 }
 
 // Collect implements prometheus.Collector. Until there is a group, it reports only zero topics and zero shards.
@@ -110,6 +111,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.leader, isLeader)
 	gauge(c.logBytes, float64(g.replica.LogBytes()))
 	gauge(c.logCache, float64(g.replica.LogCacheMemoryBytes()))
+	collectTrash(v, gauge)
 	others := 0
 	for t := range v.Topics() {
 		if c.filter.Label(t.Name) == topiclabel.Other {

@@ -214,7 +214,7 @@ func (c *Checkpointer) due(now time.Time) bool {
 		return false
 	}
 	v, last := c.cfg.Metadata.View(), c.last.Load()
-	spacing := time.Duration((v.NumPartitions()+v.NumPlacements())/itemsPerTick) * checkpointTick
+	spacing := time.Duration((v.NumPartitions()+v.NumTrashedPartitions()+v.NumPlacements())/itemsPerTick) * checkpointTick
 	spacing = max(spacing, min(time.Duration(c.lastBytes.Load()/bytesPerTick)*checkpointTick, maxSizeSpacing))
 	switch {
 	case v.ClusterID() == "":

@@ -22,7 +22,7 @@ func readUnfinished(ctx context.Context, b object.Getter, view *fsm.View) (found
 	indexes := segment.NewReader(object.RangeReader{Getter: b}, 0)
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(footerConcurrency)
-	for t := range view.Topics() {
+	for t := range view.StoredTopics() {
 		for _, id := range t.PartitionIDs {
 			p, ok := view.Partition(id)
 			if !ok || !p.HasTransactions() {

@@ -35,6 +35,7 @@ type recoverJSON struct {
 	LostRecords    int64              `json:"lost_records"`
 	Topics         []recoverTopicJSON `json:"topics"`
 	Replaced       []string           `json:"replaced_topics"`
+	Trashed        []string           `json:"deleted_topics,omitempty"`
 	Skipped        []recoverSkipJSON  `json:"skipped_objects"`
 	Executed       bool               `json:"executed"`
 	// LostRecordsIsLowerBound is always true: LostRecords counts only gaps, and records that were never uploaded leave no trace.
@@ -238,7 +239,7 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 	j := &recoverJSON{
 		ClusterID: c.ID, ClusterName: c.Name, Recovery: r.RecoveryID, Checkpoint: p.Checkpoint, Damaged: append([]string{}, p.Corrupt...),
 		Objects: p.Objects, Records: r.Records(), LostRecords: r.LostRecords(), Topics: []recoverTopicJSON{},
-		Replaced: append([]string{}, r.Replaced...), Skipped: []recoverSkipJSON{}, Executed: executed,
+		Replaced: append([]string{}, r.Replaced...), Trashed: r.Trashed, Skipped: []recoverSkipJSON{}, Executed: executed,
 		LostRecordsIsLowerBound: true, UsersWithoutPassword: []string{}, PausedMirrors: append([]string{}, r.PausedMirrors...),
 		Registry: recoverRegistryJSON{
 			Schemas: p.View.Schemas().NumSchemas(), Versions: p.View.Schemas().NumVersions(),
@@ -410,6 +411,10 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 	}
 	for _, name := range j.Replaced {
 		a.logf("topic %s was deleted and recreated; only the newer topic is recovered", name)
+	}
+	if len(j.Trashed) > 0 {
+		a.logf(`the trash is recovered too, with %s; "streamhouse topic list --deleted" shows them, also one that was restored after the backup`,
+			output.Count(len(j.Trashed), "deleted topic"))
 	}
 	for _, t := range j.Topics {
 		if slices.ContainsFunc(t.Partitions, func(p recoverPartitionJSON) bool { return p.Compacted }) {

@@ -46,7 +46,7 @@ func Summarize(view *fsm.View) *Summary {
 	if s.AuditRatio = inventory.AuditProgress(g); g.AuditNext == 0 && g.AuditEndedMs != 0 {
 		s.AuditRatio = 1
 	}
-	for t := range view.Topics() {
+	for t := range view.StoredTopics() {
 		s.addTopic(view, t)
 	}
 	pages := make(map[string]bool) // The parts of a split reference share a page.
@@ -84,7 +84,7 @@ func (s *Summary) addTopic(view *fsm.View, t *fsm.Topic) {
 		return
 	}
 	s.SealedSegments += sealed
-	if _, compacts := t.CompactionConfig(); compacts {
+	if _, compacts := t.CompactionConfig(); compacts && !t.Trashed() {
 		state := merge.CompactionUnsealing
 		if merge.TooLargeToUnseal(view, t) {
 			state = merge.CompactionTooLarge

@@ -30,7 +30,7 @@ func (f *fixture) compact() {
 
 func (f *fixture) compaction(id uint64) Compaction {
 	view, p := f.meta.View(), f.partition(id)
-	t, _ := view.TopicByUUID(p.TopicUUID)
+	t := view.TopicOf(p)
 	return f.merger.cfg.Policy.Compaction(view, t, p, time.Now())
 }
 

@@ -86,9 +86,8 @@ func (p *pass) partitions() map[uint64]bool {
 // isCurrent reports whether the partition is still in its shard, and its topic has the config with which the pass started.
 // After a move, the leader of the new shard starts its own pass.
 func (c *compactor) isCurrent(view *fsm.View) bool {
-	t, ok := view.TopicByUUID(c.TopicUUID)
-	p, found := view.Partition(c.ID)
-	return ok && found && p.Shard == c.Shard && *rulesOf(t) == *c.rules
+	p, ok := view.Partition(c.ID)
+	return ok && p.Shard == c.Shard && *rulesOf(view.TopicOf(p)) == *c.rules
 }
 
 // chunk is the share of one partition in a job of a pass.

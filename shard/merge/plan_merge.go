@@ -14,7 +14,7 @@ import (
 // copied once per level until its segment is no longer small. Merging each upload into the previous segment would leave
 // fewer segments, but would copy the same records again and again.
 func (s *Shard) findMerge(p partition) (run Run, sinceMs int64, found bool) {
-	if s.baseline.idle[p.ID] == p.Partition || s.scope.skipsPartition(p.ID) && !s.scope.writes(p.ID) {
+	if p.rules.trashed || s.baseline.idle[p.ID] == p.Partition || s.scope.skipsPartition(p.ID) && !s.scope.writes(p.ID) {
 		return Run{}, 0, false
 	}
 	for inputs := range s.policy.dueMerges(p, s.baseline.tailIndex(p), s.scope.skipsObject) {

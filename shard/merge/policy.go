@@ -85,6 +85,8 @@ type topicRules struct {
 	createdMs  int64
 	compaction fsm.CompactionConfig
 	compacts   bool
+	// trashed pauses merges and compaction. Purges continue, because other topics have deadlines.
+	trashed bool
 	// maxSpanMs limits the time between the first and the last upload of a merged segment, and maxBytes limits its size.
 	maxSpanMs, maxBytes int64
 	lifetime            lifetime
@@ -109,6 +111,7 @@ func rulesOf(t *fsm.Topic) *topicRules {
 		r.maxBytes = c.RetentionBytes / retentionSteps
 	}
 	r.lifetime = lifetime{uint8(bits.Len64(uint64(c.RetentionMs))), c.RetentionBytes != fsm.Unlimited, r.compacts}
+	r.trashed, r.compacts = t.Trashed(), r.compacts && !t.Trashed()
 	if r.compaction.MinLagMs > 0 {
 		// A segment cannot be compacted before its newest record is old enough, which must not delay its oldest record.
 		r.maxSpanMs = min(r.maxSpanMs, max(r.compaction.MaxLagMs-r.compaction.MinLagMs, 0))

@@ -28,7 +28,7 @@ func findSharedObjects(view *fsm.View, shards map[uint32]*Shard) {
 			all[name] = &sharedObject{objectUsage{name: name, firstIndexPosition: math.MaxInt64}, math.MaxUint32}
 		}
 	}
-	for t := range view.Topics() {
+	for t := range view.StoredTopics() {
 		for _, id := range t.PartitionIDs {
 			p, ok := view.Partition(id)
 			if !ok {

@@ -39,7 +39,7 @@ func (s *Scope) writes(id uint64) bool { return s.Writing != nil && s.Writing(id
 // partitions returns the partitions of the selected shards.
 func (s *Scope) partitions(view *fsm.View) iter.Seq[partition] {
 	return func(yield func(partition) bool) {
-		for t := range view.Topics() {
+		for t := range view.StoredTopics() {
 			var rules *topicRules
 			for _, id := range t.PartitionIDs {
 				p, ok := view.Partition(id)

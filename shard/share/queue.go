@@ -89,7 +89,7 @@ func (c *conditions) useView(view *fsm.View, key Key) {
 		c.inherited = c.saved.Settled()
 	}
 	if c.manifest, _ = view.Partition(key.PartitionID); c.manifest != nil {
-		t, _ := view.TopicByUUID(c.manifest.TopicUUID)
+		t := view.TopicOf(c.manifest)
 		c.logStart, c.topic = c.manifest.LogStart, t.EffectiveConfig()
 	}
 }
@@ -163,7 +163,7 @@ func (q *queue) refreshLocked() error {
 
 // noteDeletionLocked counts the unsettled records as dropped if their topic has been deleted.
 func (q *queue) noteDeletionLocked() {
-	if cfg := &q.term.cfg; q.draft != nil && cfg.Metadata.View().PartitionDeleted(q.key.PartitionID) {
+	if cfg := &q.term.cfg; q.draft != nil && cfg.Metadata.View().PartitionClosed(q.key.PartitionID) {
 		cfg.Metrics.count(q.key.Group, &[numEvents]int64{eventRetention: q.statsLocked().Lag()})
 		q.dropDraftLocked()
 	}

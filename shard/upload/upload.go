@@ -35,11 +35,8 @@ func NewObject(view *fsm.View, nodeID string, shard uint32) (name string, w *seg
 
 // Describe returns the description of a partition for an object's footer.
 func Describe(view *fsm.View, p *fsm.Partition) segment.Partition {
-	sp := segment.Partition{ID: p.ID, Number: p.Number, TopicUUID: p.TopicUUID}
-	if t, ok := view.TopicByUUID(p.TopicUUID); ok {
-		sp.Topic = t.Name
-	}
-	return sp
+	t := view.TopicOf(p)
+	return segment.Partition{ID: p.ID, Number: p.Number, Topic: t.Name, TopicUUID: t.UUID}
 }
 
 // Metadata is a writer's interface to the metadata group. It must be safe for concurrent use.

@@ -24,7 +24,7 @@ var File_streamhouse_v1_service_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto2\xc7\x14\n" +
+	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto\x1a\x1dstreamhouse/v1/undelete.proto2\x88\x17\n" +
 	"\x12StreamHouseService\x12V\n" +
 	"\vCreateTopic\x12\".streamhouse.v1.CreateTopicRequest\x1a#.streamhouse.v1.CreateTopicResponse\x12M\n" +
 	"\bGetTopic\x12\x1f.streamhouse.v1.GetTopicRequest\x1a .streamhouse.v1.GetTopicResponse\x12S\n" +
@@ -32,7 +32,10 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"ListTopics\x12!.streamhouse.v1.ListTopicsRequest\x1a\".streamhouse.v1.ListTopicsResponse\x12S\n" +
 	"\n" +
 	"AlterTopic\x12!.streamhouse.v1.AlterTopicRequest\x1a\".streamhouse.v1.AlterTopicResponse\x12V\n" +
-	"\vDeleteTopic\x12\".streamhouse.v1.DeleteTopicRequest\x1a#.streamhouse.v1.DeleteTopicResponse\x12P\n" +
+	"\vDeleteTopic\x12\".streamhouse.v1.DeleteTopicRequest\x1a#.streamhouse.v1.DeleteTopicResponse\x12w\n" +
+	"\x16DeleteTopicPermanently\x12-.streamhouse.v1.DeleteTopicPermanentlyRequest\x1a..streamhouse.v1.DeleteTopicPermanentlyResponse\x12h\n" +
+	"\x11ListDeletedTopics\x12(.streamhouse.v1.ListDeletedTopicsRequest\x1a).streamhouse.v1.ListDeletedTopicsResponse\x12\\\n" +
+	"\rUndeleteTopic\x12$.streamhouse.v1.UndeleteTopicRequest\x1a%.streamhouse.v1.UndeleteTopicResponse\x12P\n" +
 	"\tTrimTopic\x12 .streamhouse.v1.TrimTopicRequest\x1a!.streamhouse.v1.TrimTopicResponse\x12Y\n" +
 	"\fInitProducer\x12#.streamhouse.v1.InitProducerRequest\x1a$.streamhouse.v1.InitProducerResponse\x12J\n" +
 	"\aProduce\x12\x1e.streamhouse.v1.ProduceRequest\x1a\x1f.streamhouse.v1.ProduceResponse\x12Y\n" +
@@ -72,82 +75,88 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\vHoldUpgrade\x12\".streamhouse.v1.HoldUpgradeRequest\x1a#.streamhouse.v1.HoldUpgradeResponseBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var file_streamhouse_v1_service_proto_goTypes = []any{
-	(*CreateTopicRequest)(nil),           // 0: streamhouse.v1.CreateTopicRequest
-	(*GetTopicRequest)(nil),              // 1: streamhouse.v1.GetTopicRequest
-	(*ListTopicsRequest)(nil),            // 2: streamhouse.v1.ListTopicsRequest
-	(*AlterTopicRequest)(nil),            // 3: streamhouse.v1.AlterTopicRequest
-	(*DeleteTopicRequest)(nil),           // 4: streamhouse.v1.DeleteTopicRequest
-	(*TrimTopicRequest)(nil),             // 5: streamhouse.v1.TrimTopicRequest
-	(*InitProducerRequest)(nil),          // 6: streamhouse.v1.InitProducerRequest
-	(*ProduceRequest)(nil),               // 7: streamhouse.v1.ProduceRequest
-	(*ProduceBatchRequest)(nil),          // 8: streamhouse.v1.ProduceBatchRequest
-	(*ProduceRecordBatchesRequest)(nil),  // 9: streamhouse.v1.ProduceRecordBatchesRequest
-	(*ProduceConditionalRequest)(nil),    // 10: streamhouse.v1.ProduceConditionalRequest
-	(*ProduceStreamRequest)(nil),         // 11: streamhouse.v1.ProduceStreamRequest
-	(*InitTransactionsRequest)(nil),      // 12: streamhouse.v1.InitTransactionsRequest
-	(*CommitTransactionRequest)(nil),     // 13: streamhouse.v1.CommitTransactionRequest
-	(*ConsumeRequest)(nil),               // 14: streamhouse.v1.ConsumeRequest
-	(*ConsumeRecordBatchesRequest)(nil),  // 15: streamhouse.v1.ConsumeRecordBatchesRequest
-	(*ConsumeStreamRequest)(nil),         // 16: streamhouse.v1.ConsumeStreamRequest
-	(*ListOffsetsRequest)(nil),           // 17: streamhouse.v1.ListOffsetsRequest
-	(*CommitOffsetRequest)(nil),          // 18: streamhouse.v1.CommitOffsetRequest
-	(*GetOffsetRequest)(nil),             // 19: streamhouse.v1.GetOffsetRequest
-	(*GroupHeartbeatRequest)(nil),        // 20: streamhouse.v1.GroupHeartbeatRequest
-	(*LeaveGroupRequest)(nil),            // 21: streamhouse.v1.LeaveGroupRequest
-	(*ListGroupsRequest)(nil),            // 22: streamhouse.v1.ListGroupsRequest
-	(*DescribeGroupRequest)(nil),         // 23: streamhouse.v1.DescribeGroupRequest
-	(*DeleteGroupRequest)(nil),           // 24: streamhouse.v1.DeleteGroupRequest
-	(*ListTransactionsRequest)(nil),      // 25: streamhouse.v1.ListTransactionsRequest
-	(*DescribeTransactionRequest)(nil),   // 26: streamhouse.v1.DescribeTransactionRequest
-	(*AbortTransactionRequest)(nil),      // 27: streamhouse.v1.AbortTransactionRequest
-	(*GetClusterStatusRequest)(nil),      // 28: streamhouse.v1.GetClusterStatusRequest
-	(*ListClusterEventsRequest)(nil),     // 29: streamhouse.v1.ListClusterEventsRequest
-	(*GetClusterStorageRequest)(nil),     // 30: streamhouse.v1.GetClusterStorageRequest
-	(*DrainNodeRequest)(nil),             // 31: streamhouse.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 32: streamhouse.v1.UndrainNodeRequest
-	(*CordonNodeRequest)(nil),            // 33: streamhouse.v1.CordonNodeRequest
-	(*UncordonNodeRequest)(nil),          // 34: streamhouse.v1.UncordonNodeRequest
-	(*DecommissionNodeRequest)(nil),      // 35: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),        // 36: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),           // 37: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),          // 38: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),             // 39: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),           // 40: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),           // 41: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),          // 42: streamhouse.v1.DeleteTopicResponse
-	(*TrimTopicResponse)(nil),            // 43: streamhouse.v1.TrimTopicResponse
-	(*InitProducerResponse)(nil),         // 44: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),              // 45: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),         // 46: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil), // 47: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceConditionalResponse)(nil),   // 48: streamhouse.v1.ProduceConditionalResponse
-	(*ProduceStreamResponse)(nil),        // 49: streamhouse.v1.ProduceStreamResponse
-	(*InitTransactionsResponse)(nil),     // 50: streamhouse.v1.InitTransactionsResponse
-	(*CommitTransactionResponse)(nil),    // 51: streamhouse.v1.CommitTransactionResponse
-	(*ConsumeResponse)(nil),              // 52: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil), // 53: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),        // 54: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),          // 55: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),         // 56: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),            // 57: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),       // 58: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),           // 59: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),           // 60: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),        // 61: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 62: streamhouse.v1.DeleteGroupResponse
-	(*ListTransactionsResponse)(nil),     // 63: streamhouse.v1.ListTransactionsResponse
-	(*DescribeTransactionResponse)(nil),  // 64: streamhouse.v1.DescribeTransactionResponse
-	(*AbortTransactionResponse)(nil),     // 65: streamhouse.v1.AbortTransactionResponse
-	(*GetClusterStatusResponse)(nil),     // 66: streamhouse.v1.GetClusterStatusResponse
-	(*ListClusterEventsResponse)(nil),    // 67: streamhouse.v1.ListClusterEventsResponse
-	(*GetClusterStorageResponse)(nil),    // 68: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),            // 69: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 70: streamhouse.v1.UndrainNodeResponse
-	(*CordonNodeResponse)(nil),           // 71: streamhouse.v1.CordonNodeResponse
-	(*UncordonNodeResponse)(nil),         // 72: streamhouse.v1.UncordonNodeResponse
-	(*DecommissionNodeResponse)(nil),     // 73: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),       // 74: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),          // 75: streamhouse.v1.HoldUpgradeResponse
+	(*CreateTopicRequest)(nil),             // 0: streamhouse.v1.CreateTopicRequest
+	(*GetTopicRequest)(nil),                // 1: streamhouse.v1.GetTopicRequest
+	(*ListTopicsRequest)(nil),              // 2: streamhouse.v1.ListTopicsRequest
+	(*AlterTopicRequest)(nil),              // 3: streamhouse.v1.AlterTopicRequest
+	(*DeleteTopicRequest)(nil),             // 4: streamhouse.v1.DeleteTopicRequest
+	(*DeleteTopicPermanentlyRequest)(nil),  // 5: streamhouse.v1.DeleteTopicPermanentlyRequest
+	(*ListDeletedTopicsRequest)(nil),       // 6: streamhouse.v1.ListDeletedTopicsRequest
+	(*UndeleteTopicRequest)(nil),           // 7: streamhouse.v1.UndeleteTopicRequest
+	(*TrimTopicRequest)(nil),               // 8: streamhouse.v1.TrimTopicRequest
+	(*InitProducerRequest)(nil),            // 9: streamhouse.v1.InitProducerRequest
+	(*ProduceRequest)(nil),                 // 10: streamhouse.v1.ProduceRequest
+	(*ProduceBatchRequest)(nil),            // 11: streamhouse.v1.ProduceBatchRequest
+	(*ProduceRecordBatchesRequest)(nil),    // 12: streamhouse.v1.ProduceRecordBatchesRequest
+	(*ProduceConditionalRequest)(nil),      // 13: streamhouse.v1.ProduceConditionalRequest
+	(*ProduceStreamRequest)(nil),           // 14: streamhouse.v1.ProduceStreamRequest
+	(*InitTransactionsRequest)(nil),        // 15: streamhouse.v1.InitTransactionsRequest
+	(*CommitTransactionRequest)(nil),       // 16: streamhouse.v1.CommitTransactionRequest
+	(*ConsumeRequest)(nil),                 // 17: streamhouse.v1.ConsumeRequest
+	(*ConsumeRecordBatchesRequest)(nil),    // 18: streamhouse.v1.ConsumeRecordBatchesRequest
+	(*ConsumeStreamRequest)(nil),           // 19: streamhouse.v1.ConsumeStreamRequest
+	(*ListOffsetsRequest)(nil),             // 20: streamhouse.v1.ListOffsetsRequest
+	(*CommitOffsetRequest)(nil),            // 21: streamhouse.v1.CommitOffsetRequest
+	(*GetOffsetRequest)(nil),               // 22: streamhouse.v1.GetOffsetRequest
+	(*GroupHeartbeatRequest)(nil),          // 23: streamhouse.v1.GroupHeartbeatRequest
+	(*LeaveGroupRequest)(nil),              // 24: streamhouse.v1.LeaveGroupRequest
+	(*ListGroupsRequest)(nil),              // 25: streamhouse.v1.ListGroupsRequest
+	(*DescribeGroupRequest)(nil),           // 26: streamhouse.v1.DescribeGroupRequest
+	(*DeleteGroupRequest)(nil),             // 27: streamhouse.v1.DeleteGroupRequest
+	(*ListTransactionsRequest)(nil),        // 28: streamhouse.v1.ListTransactionsRequest
+	(*DescribeTransactionRequest)(nil),     // 29: streamhouse.v1.DescribeTransactionRequest
+	(*AbortTransactionRequest)(nil),        // 30: streamhouse.v1.AbortTransactionRequest
+	(*GetClusterStatusRequest)(nil),        // 31: streamhouse.v1.GetClusterStatusRequest
+	(*ListClusterEventsRequest)(nil),       // 32: streamhouse.v1.ListClusterEventsRequest
+	(*GetClusterStorageRequest)(nil),       // 33: streamhouse.v1.GetClusterStorageRequest
+	(*DrainNodeRequest)(nil),               // 34: streamhouse.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),             // 35: streamhouse.v1.UndrainNodeRequest
+	(*CordonNodeRequest)(nil),              // 36: streamhouse.v1.CordonNodeRequest
+	(*UncordonNodeRequest)(nil),            // 37: streamhouse.v1.UncordonNodeRequest
+	(*DecommissionNodeRequest)(nil),        // 38: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),          // 39: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),             // 40: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),            // 41: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),               // 42: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),             // 43: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),             // 44: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),            // 45: streamhouse.v1.DeleteTopicResponse
+	(*DeleteTopicPermanentlyResponse)(nil), // 46: streamhouse.v1.DeleteTopicPermanentlyResponse
+	(*ListDeletedTopicsResponse)(nil),      // 47: streamhouse.v1.ListDeletedTopicsResponse
+	(*UndeleteTopicResponse)(nil),          // 48: streamhouse.v1.UndeleteTopicResponse
+	(*TrimTopicResponse)(nil),              // 49: streamhouse.v1.TrimTopicResponse
+	(*InitProducerResponse)(nil),           // 50: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),                // 51: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),           // 52: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil),   // 53: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceConditionalResponse)(nil),     // 54: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamResponse)(nil),          // 55: streamhouse.v1.ProduceStreamResponse
+	(*InitTransactionsResponse)(nil),       // 56: streamhouse.v1.InitTransactionsResponse
+	(*CommitTransactionResponse)(nil),      // 57: streamhouse.v1.CommitTransactionResponse
+	(*ConsumeResponse)(nil),                // 58: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil),   // 59: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),          // 60: streamhouse.v1.ConsumeStreamResponse
+	(*ListOffsetsResponse)(nil),            // 61: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),           // 62: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),              // 63: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),         // 64: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),             // 65: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),             // 66: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),          // 67: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),            // 68: streamhouse.v1.DeleteGroupResponse
+	(*ListTransactionsResponse)(nil),       // 69: streamhouse.v1.ListTransactionsResponse
+	(*DescribeTransactionResponse)(nil),    // 70: streamhouse.v1.DescribeTransactionResponse
+	(*AbortTransactionResponse)(nil),       // 71: streamhouse.v1.AbortTransactionResponse
+	(*GetClusterStatusResponse)(nil),       // 72: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),      // 73: streamhouse.v1.ListClusterEventsResponse
+	(*GetClusterStorageResponse)(nil),      // 74: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),              // 75: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),            // 76: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeResponse)(nil),             // 77: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeResponse)(nil),           // 78: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeResponse)(nil),       // 79: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),         // 80: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),            // 81: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -155,79 +164,85 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	2,  // 2: streamhouse.v1.StreamHouseService.ListTopics:input_type -> streamhouse.v1.ListTopicsRequest
 	3,  // 3: streamhouse.v1.StreamHouseService.AlterTopic:input_type -> streamhouse.v1.AlterTopicRequest
 	4,  // 4: streamhouse.v1.StreamHouseService.DeleteTopic:input_type -> streamhouse.v1.DeleteTopicRequest
-	5,  // 5: streamhouse.v1.StreamHouseService.TrimTopic:input_type -> streamhouse.v1.TrimTopicRequest
-	6,  // 6: streamhouse.v1.StreamHouseService.InitProducer:input_type -> streamhouse.v1.InitProducerRequest
-	7,  // 7: streamhouse.v1.StreamHouseService.Produce:input_type -> streamhouse.v1.ProduceRequest
-	8,  // 8: streamhouse.v1.StreamHouseService.ProduceBatch:input_type -> streamhouse.v1.ProduceBatchRequest
-	9,  // 9: streamhouse.v1.StreamHouseService.ProduceRecordBatches:input_type -> streamhouse.v1.ProduceRecordBatchesRequest
-	10, // 10: streamhouse.v1.StreamHouseService.ProduceConditional:input_type -> streamhouse.v1.ProduceConditionalRequest
-	11, // 11: streamhouse.v1.StreamHouseService.ProduceStream:input_type -> streamhouse.v1.ProduceStreamRequest
-	12, // 12: streamhouse.v1.StreamHouseService.InitTransactions:input_type -> streamhouse.v1.InitTransactionsRequest
-	13, // 13: streamhouse.v1.StreamHouseService.CommitTransaction:input_type -> streamhouse.v1.CommitTransactionRequest
-	14, // 14: streamhouse.v1.StreamHouseService.Consume:input_type -> streamhouse.v1.ConsumeRequest
-	15, // 15: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:input_type -> streamhouse.v1.ConsumeRecordBatchesRequest
-	16, // 16: streamhouse.v1.StreamHouseService.ConsumeStream:input_type -> streamhouse.v1.ConsumeStreamRequest
-	17, // 17: streamhouse.v1.StreamHouseService.ListOffsets:input_type -> streamhouse.v1.ListOffsetsRequest
-	18, // 18: streamhouse.v1.StreamHouseService.CommitOffset:input_type -> streamhouse.v1.CommitOffsetRequest
-	19, // 19: streamhouse.v1.StreamHouseService.GetOffset:input_type -> streamhouse.v1.GetOffsetRequest
-	20, // 20: streamhouse.v1.StreamHouseService.GroupHeartbeat:input_type -> streamhouse.v1.GroupHeartbeatRequest
-	21, // 21: streamhouse.v1.StreamHouseService.LeaveGroup:input_type -> streamhouse.v1.LeaveGroupRequest
-	22, // 22: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
-	23, // 23: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
-	24, // 24: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
-	25, // 25: streamhouse.v1.StreamHouseService.ListTransactions:input_type -> streamhouse.v1.ListTransactionsRequest
-	26, // 26: streamhouse.v1.StreamHouseService.DescribeTransaction:input_type -> streamhouse.v1.DescribeTransactionRequest
-	27, // 27: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
-	28, // 28: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
-	29, // 29: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
-	30, // 30: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
-	31, // 31: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
-	32, // 32: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	33, // 33: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
-	34, // 34: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
-	35, // 35: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	36, // 36: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	37, // 37: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	38, // 38: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	39, // 39: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	40, // 40: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	41, // 41: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	42, // 42: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	43, // 43: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
-	44, // 44: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	45, // 45: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	46, // 46: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	47, // 47: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	48, // 48: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
-	49, // 49: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	50, // 50: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
-	51, // 51: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
-	52, // 52: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	53, // 53: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	54, // 54: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	55, // 55: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	56, // 56: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	57, // 57: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	58, // 58: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	59, // 59: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	60, // 60: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	61, // 61: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	62, // 62: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	63, // 63: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
-	64, // 64: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
-	65, // 65: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
-	66, // 66: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	67, // 67: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
-	68, // 68: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	69, // 69: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	70, // 70: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	71, // 71: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
-	72, // 72: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
-	73, // 73: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	74, // 74: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	75, // 75: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	38, // [38:76] is the sub-list for method output_type
-	0,  // [0:38] is the sub-list for method input_type
+	5,  // 5: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:input_type -> streamhouse.v1.DeleteTopicPermanentlyRequest
+	6,  // 6: streamhouse.v1.StreamHouseService.ListDeletedTopics:input_type -> streamhouse.v1.ListDeletedTopicsRequest
+	7,  // 7: streamhouse.v1.StreamHouseService.UndeleteTopic:input_type -> streamhouse.v1.UndeleteTopicRequest
+	8,  // 8: streamhouse.v1.StreamHouseService.TrimTopic:input_type -> streamhouse.v1.TrimTopicRequest
+	9,  // 9: streamhouse.v1.StreamHouseService.InitProducer:input_type -> streamhouse.v1.InitProducerRequest
+	10, // 10: streamhouse.v1.StreamHouseService.Produce:input_type -> streamhouse.v1.ProduceRequest
+	11, // 11: streamhouse.v1.StreamHouseService.ProduceBatch:input_type -> streamhouse.v1.ProduceBatchRequest
+	12, // 12: streamhouse.v1.StreamHouseService.ProduceRecordBatches:input_type -> streamhouse.v1.ProduceRecordBatchesRequest
+	13, // 13: streamhouse.v1.StreamHouseService.ProduceConditional:input_type -> streamhouse.v1.ProduceConditionalRequest
+	14, // 14: streamhouse.v1.StreamHouseService.ProduceStream:input_type -> streamhouse.v1.ProduceStreamRequest
+	15, // 15: streamhouse.v1.StreamHouseService.InitTransactions:input_type -> streamhouse.v1.InitTransactionsRequest
+	16, // 16: streamhouse.v1.StreamHouseService.CommitTransaction:input_type -> streamhouse.v1.CommitTransactionRequest
+	17, // 17: streamhouse.v1.StreamHouseService.Consume:input_type -> streamhouse.v1.ConsumeRequest
+	18, // 18: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:input_type -> streamhouse.v1.ConsumeRecordBatchesRequest
+	19, // 19: streamhouse.v1.StreamHouseService.ConsumeStream:input_type -> streamhouse.v1.ConsumeStreamRequest
+	20, // 20: streamhouse.v1.StreamHouseService.ListOffsets:input_type -> streamhouse.v1.ListOffsetsRequest
+	21, // 21: streamhouse.v1.StreamHouseService.CommitOffset:input_type -> streamhouse.v1.CommitOffsetRequest
+	22, // 22: streamhouse.v1.StreamHouseService.GetOffset:input_type -> streamhouse.v1.GetOffsetRequest
+	23, // 23: streamhouse.v1.StreamHouseService.GroupHeartbeat:input_type -> streamhouse.v1.GroupHeartbeatRequest
+	24, // 24: streamhouse.v1.StreamHouseService.LeaveGroup:input_type -> streamhouse.v1.LeaveGroupRequest
+	25, // 25: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
+	26, // 26: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
+	27, // 27: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
+	28, // 28: streamhouse.v1.StreamHouseService.ListTransactions:input_type -> streamhouse.v1.ListTransactionsRequest
+	29, // 29: streamhouse.v1.StreamHouseService.DescribeTransaction:input_type -> streamhouse.v1.DescribeTransactionRequest
+	30, // 30: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
+	31, // 31: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
+	32, // 32: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
+	33, // 33: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
+	34, // 34: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
+	35, // 35: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
+	36, // 36: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
+	37, // 37: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
+	38, // 38: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	39, // 39: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	40, // 40: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	41, // 41: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	42, // 42: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	43, // 43: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	44, // 44: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	45, // 45: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	46, // 46: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:output_type -> streamhouse.v1.DeleteTopicPermanentlyResponse
+	47, // 47: streamhouse.v1.StreamHouseService.ListDeletedTopics:output_type -> streamhouse.v1.ListDeletedTopicsResponse
+	48, // 48: streamhouse.v1.StreamHouseService.UndeleteTopic:output_type -> streamhouse.v1.UndeleteTopicResponse
+	49, // 49: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
+	50, // 50: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	51, // 51: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	52, // 52: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	53, // 53: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	54, // 54: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
+	55, // 55: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	56, // 56: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
+	57, // 57: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
+	58, // 58: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	59, // 59: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	60, // 60: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	61, // 61: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	62, // 62: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	63, // 63: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	64, // 64: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	65, // 65: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	66, // 66: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	67, // 67: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	68, // 68: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	69, // 69: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
+	70, // 70: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
+	71, // 71: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
+	72, // 72: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	73, // 73: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	74, // 74: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	75, // 75: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	76, // 76: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	77, // 77: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
+	78, // 78: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
+	79, // 79: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	80, // 80: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	81, // 81: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	41, // [41:82] is the sub-list for method output_type
+	0,  // [0:41] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -245,6 +260,7 @@ func file_streamhouse_v1_service_proto_init() {
 	file_streamhouse_v1_topic_proto_init()
 	file_streamhouse_v1_transaction_proto_init()
 	file_streamhouse_v1_transaction_admin_proto_init()
+	file_streamhouse_v1_undelete_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

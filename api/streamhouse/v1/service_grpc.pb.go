@@ -19,34 +19,37 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	StreamHouseService_CreateTopic_FullMethodName          = "/streamhouse.v1.StreamHouseService/CreateTopic"
-	StreamHouseService_GetTopic_FullMethodName             = "/streamhouse.v1.StreamHouseService/GetTopic"
-	StreamHouseService_ListTopics_FullMethodName           = "/streamhouse.v1.StreamHouseService/ListTopics"
-	StreamHouseService_AlterTopic_FullMethodName           = "/streamhouse.v1.StreamHouseService/AlterTopic"
-	StreamHouseService_DeleteTopic_FullMethodName          = "/streamhouse.v1.StreamHouseService/DeleteTopic"
-	StreamHouseService_TrimTopic_FullMethodName            = "/streamhouse.v1.StreamHouseService/TrimTopic"
-	StreamHouseService_InitProducer_FullMethodName         = "/streamhouse.v1.StreamHouseService/InitProducer"
-	StreamHouseService_Produce_FullMethodName              = "/streamhouse.v1.StreamHouseService/Produce"
-	StreamHouseService_ProduceBatch_FullMethodName         = "/streamhouse.v1.StreamHouseService/ProduceBatch"
-	StreamHouseService_ProduceRecordBatches_FullMethodName = "/streamhouse.v1.StreamHouseService/ProduceRecordBatches"
-	StreamHouseService_ProduceConditional_FullMethodName   = "/streamhouse.v1.StreamHouseService/ProduceConditional"
-	StreamHouseService_ProduceStream_FullMethodName        = "/streamhouse.v1.StreamHouseService/ProduceStream"
-	StreamHouseService_InitTransactions_FullMethodName     = "/streamhouse.v1.StreamHouseService/InitTransactions"
-	StreamHouseService_CommitTransaction_FullMethodName    = "/streamhouse.v1.StreamHouseService/CommitTransaction"
-	StreamHouseService_Consume_FullMethodName              = "/streamhouse.v1.StreamHouseService/Consume"
-	StreamHouseService_ConsumeRecordBatches_FullMethodName = "/streamhouse.v1.StreamHouseService/ConsumeRecordBatches"
-	StreamHouseService_ConsumeStream_FullMethodName        = "/streamhouse.v1.StreamHouseService/ConsumeStream"
-	StreamHouseService_ListOffsets_FullMethodName          = "/streamhouse.v1.StreamHouseService/ListOffsets"
-	StreamHouseService_CommitOffset_FullMethodName         = "/streamhouse.v1.StreamHouseService/CommitOffset"
-	StreamHouseService_GetOffset_FullMethodName            = "/streamhouse.v1.StreamHouseService/GetOffset"
-	StreamHouseService_GroupHeartbeat_FullMethodName       = "/streamhouse.v1.StreamHouseService/GroupHeartbeat"
-	StreamHouseService_LeaveGroup_FullMethodName           = "/streamhouse.v1.StreamHouseService/LeaveGroup"
-	StreamHouseService_ListGroups_FullMethodName           = "/streamhouse.v1.StreamHouseService/ListGroups"
-	StreamHouseService_DescribeGroup_FullMethodName        = "/streamhouse.v1.StreamHouseService/DescribeGroup"
-	StreamHouseService_DeleteGroup_FullMethodName          = "/streamhouse.v1.StreamHouseService/DeleteGroup"
-	StreamHouseService_ListTransactions_FullMethodName     = "/streamhouse.v1.StreamHouseService/ListTransactions"
-	StreamHouseService_DescribeTransaction_FullMethodName  = "/streamhouse.v1.StreamHouseService/DescribeTransaction"
-	StreamHouseService_AbortTransaction_FullMethodName     = "/streamhouse.v1.StreamHouseService/AbortTransaction"
+	StreamHouseService_CreateTopic_FullMethodName            = "/streamhouse.v1.StreamHouseService/CreateTopic"
+	StreamHouseService_GetTopic_FullMethodName               = "/streamhouse.v1.StreamHouseService/GetTopic"
+	StreamHouseService_ListTopics_FullMethodName             = "/streamhouse.v1.StreamHouseService/ListTopics"
+	StreamHouseService_AlterTopic_FullMethodName             = "/streamhouse.v1.StreamHouseService/AlterTopic"
+	StreamHouseService_DeleteTopic_FullMethodName            = "/streamhouse.v1.StreamHouseService/DeleteTopic"
+	StreamHouseService_DeleteTopicPermanently_FullMethodName = "/streamhouse.v1.StreamHouseService/DeleteTopicPermanently"
+	StreamHouseService_ListDeletedTopics_FullMethodName      = "/streamhouse.v1.StreamHouseService/ListDeletedTopics"
+	StreamHouseService_UndeleteTopic_FullMethodName          = "/streamhouse.v1.StreamHouseService/UndeleteTopic"
+	StreamHouseService_TrimTopic_FullMethodName              = "/streamhouse.v1.StreamHouseService/TrimTopic"
+	StreamHouseService_InitProducer_FullMethodName           = "/streamhouse.v1.StreamHouseService/InitProducer"
+	StreamHouseService_Produce_FullMethodName                = "/streamhouse.v1.StreamHouseService/Produce"
+	StreamHouseService_ProduceBatch_FullMethodName           = "/streamhouse.v1.StreamHouseService/ProduceBatch"
+	StreamHouseService_ProduceRecordBatches_FullMethodName   = "/streamhouse.v1.StreamHouseService/ProduceRecordBatches"
+	StreamHouseService_ProduceConditional_FullMethodName     = "/streamhouse.v1.StreamHouseService/ProduceConditional"
+	StreamHouseService_ProduceStream_FullMethodName          = "/streamhouse.v1.StreamHouseService/ProduceStream"
+	StreamHouseService_InitTransactions_FullMethodName       = "/streamhouse.v1.StreamHouseService/InitTransactions"
+	StreamHouseService_CommitTransaction_FullMethodName      = "/streamhouse.v1.StreamHouseService/CommitTransaction"
+	StreamHouseService_Consume_FullMethodName                = "/streamhouse.v1.StreamHouseService/Consume"
+	StreamHouseService_ConsumeRecordBatches_FullMethodName   = "/streamhouse.v1.StreamHouseService/ConsumeRecordBatches"
+	StreamHouseService_ConsumeStream_FullMethodName          = "/streamhouse.v1.StreamHouseService/ConsumeStream"
+	StreamHouseService_ListOffsets_FullMethodName            = "/streamhouse.v1.StreamHouseService/ListOffsets"
+	StreamHouseService_CommitOffset_FullMethodName           = "/streamhouse.v1.StreamHouseService/CommitOffset"
+	StreamHouseService_GetOffset_FullMethodName              = "/streamhouse.v1.StreamHouseService/GetOffset"
+	StreamHouseService_GroupHeartbeat_FullMethodName         = "/streamhouse.v1.StreamHouseService/GroupHeartbeat"
+	StreamHouseService_LeaveGroup_FullMethodName             = "/streamhouse.v1.StreamHouseService/LeaveGroup"
+	StreamHouseService_ListGroups_FullMethodName             = "/streamhouse.v1.StreamHouseService/ListGroups"
+	StreamHouseService_DescribeGroup_FullMethodName          = "/streamhouse.v1.StreamHouseService/DescribeGroup"
+	StreamHouseService_DeleteGroup_FullMethodName            = "/streamhouse.v1.StreamHouseService/DeleteGroup"
+	StreamHouseService_ListTransactions_FullMethodName       = "/streamhouse.v1.StreamHouseService/ListTransactions"
+	StreamHouseService_DescribeTransaction_FullMethodName    = "/streamhouse.v1.StreamHouseService/DescribeTransaction"
+	StreamHouseService_AbortTransaction_FullMethodName       = "/streamhouse.v1.StreamHouseService/AbortTransaction"
 )
 
 // StreamHouseServiceClient is the client API for StreamHouseService service.
@@ -66,8 +69,16 @@ type StreamHouseServiceClient interface {
 	ListTopics(ctx context.Context, in *ListTopicsRequest, opts ...grpc.CallOption) (*ListTopicsResponse, error)
 	// AlterTopic changes the settings of a topic or adds partitions.
 	AlterTopic(ctx context.Context, in *AlterTopicRequest, opts ...grpc.CallOption) (*AlterTopicResponse, error)
-	// DeleteTopic deletes a topic, its records, and the offsets that consumer groups committed for it.
+	// DeleteTopic deletes a topic, its records, and the offsets that consumer groups committed for it. The name is
+	// free immediately. The topic stays in the trash for --undelete-window.
 	DeleteTopic(ctx context.Context, in *DeleteTopicRequest, opts ...grpc.CallOption) (*DeleteTopicResponse, error)
+	// DeleteTopicPermanently deletes a topic without an undelete window, or ends the window of a topic in the trash.
+	DeleteTopicPermanently(ctx context.Context, in *DeleteTopicPermanentlyRequest, opts ...grpc.CallOption) (*DeleteTopicPermanentlyResponse, error)
+	// ListDeletedTopics returns the topics in the trash.
+	ListDeletedTopics(ctx context.Context, in *ListDeletedTopicsRequest, opts ...grpc.CallOption) (*ListDeletedTopicsResponse, error)
+	// UndeleteTopic restores a topic from the trash, with its records, committed offsets and queues. Do not repeat a
+	// request with replace whose outcome is unknown unless it has an id, because it would restore the replaced topic.
+	UndeleteTopic(ctx context.Context, in *UndeleteTopicRequest, opts ...grpc.CallOption) (*UndeleteTopicResponse, error)
 	// TrimTopic deletes the oldest records of partitions, like Kafka's DeleteRecords. An invalid request deletes nothing.
 	// After any other error, some of the records may be deleted, and the request can be repeated.
 	TrimTopic(ctx context.Context, in *TrimTopicRequest, opts ...grpc.CallOption) (*TrimTopicResponse, error)
@@ -178,6 +189,36 @@ func (c *streamHouseServiceClient) DeleteTopic(ctx context.Context, in *DeleteTo
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteTopicResponse)
 	err := c.cc.Invoke(ctx, StreamHouseService_DeleteTopic_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) DeleteTopicPermanently(ctx context.Context, in *DeleteTopicPermanentlyRequest, opts ...grpc.CallOption) (*DeleteTopicPermanentlyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteTopicPermanentlyResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_DeleteTopicPermanently_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) ListDeletedTopics(ctx context.Context, in *ListDeletedTopicsRequest, opts ...grpc.CallOption) (*ListDeletedTopicsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDeletedTopicsResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_ListDeletedTopics_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) UndeleteTopic(ctx context.Context, in *UndeleteTopicRequest, opts ...grpc.CallOption) (*UndeleteTopicResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UndeleteTopicResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_UndeleteTopic_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -443,8 +484,16 @@ type StreamHouseServiceServer interface {
 	ListTopics(context.Context, *ListTopicsRequest) (*ListTopicsResponse, error)
 	// AlterTopic changes the settings of a topic or adds partitions.
 	AlterTopic(context.Context, *AlterTopicRequest) (*AlterTopicResponse, error)
-	// DeleteTopic deletes a topic, its records, and the offsets that consumer groups committed for it.
+	// DeleteTopic deletes a topic, its records, and the offsets that consumer groups committed for it. The name is
+	// free immediately. The topic stays in the trash for --undelete-window.
 	DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error)
+	// DeleteTopicPermanently deletes a topic without an undelete window, or ends the window of a topic in the trash.
+	DeleteTopicPermanently(context.Context, *DeleteTopicPermanentlyRequest) (*DeleteTopicPermanentlyResponse, error)
+	// ListDeletedTopics returns the topics in the trash.
+	ListDeletedTopics(context.Context, *ListDeletedTopicsRequest) (*ListDeletedTopicsResponse, error)
+	// UndeleteTopic restores a topic from the trash, with its records, committed offsets and queues. Do not repeat a
+	// request with replace whose outcome is unknown unless it has an id, because it would restore the replaced topic.
+	UndeleteTopic(context.Context, *UndeleteTopicRequest) (*UndeleteTopicResponse, error)
 	// TrimTopic deletes the oldest records of partitions, like Kafka's DeleteRecords. An invalid request deletes nothing.
 	// After any other error, some of the records may be deleted, and the request can be repeated.
 	TrimTopic(context.Context, *TrimTopicRequest) (*TrimTopicResponse, error)
@@ -525,6 +574,15 @@ func (UnimplementedStreamHouseServiceServer) AlterTopic(context.Context, *AlterT
 }
 func (UnimplementedStreamHouseServiceServer) DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTopic not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) DeleteTopicPermanently(context.Context, *DeleteTopicPermanentlyRequest) (*DeleteTopicPermanentlyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteTopicPermanently not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) ListDeletedTopics(context.Context, *ListDeletedTopicsRequest) (*ListDeletedTopicsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDeletedTopics not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) UndeleteTopic(context.Context, *UndeleteTopicRequest) (*UndeleteTopicResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UndeleteTopic not implemented")
 }
 func (UnimplementedStreamHouseServiceServer) TrimTopic(context.Context, *TrimTopicRequest) (*TrimTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TrimTopic not implemented")
@@ -702,6 +760,60 @@ func _StreamHouseService_DeleteTopic_Handler(srv interface{}, ctx context.Contex
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(StreamHouseServiceServer).DeleteTopic(ctx, req.(*DeleteTopicRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_DeleteTopicPermanently_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteTopicPermanentlyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).DeleteTopicPermanently(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_DeleteTopicPermanently_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).DeleteTopicPermanently(ctx, req.(*DeleteTopicPermanentlyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_ListDeletedTopics_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDeletedTopicsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).ListDeletedTopics(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_ListDeletedTopics_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).ListDeletedTopics(ctx, req.(*ListDeletedTopicsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_UndeleteTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UndeleteTopicRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).UndeleteTopic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_UndeleteTopic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).UndeleteTopic(ctx, req.(*UndeleteTopicRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1128,6 +1240,18 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteTopic",
 			Handler:    _StreamHouseService_DeleteTopic_Handler,
+		},
+		{
+			MethodName: "DeleteTopicPermanently",
+			Handler:    _StreamHouseService_DeleteTopicPermanently_Handler,
+		},
+		{
+			MethodName: "ListDeletedTopics",
+			Handler:    _StreamHouseService_ListDeletedTopics_Handler,
+		},
+		{
+			MethodName: "UndeleteTopic",
+			Handler:    _StreamHouseService_UndeleteTopic_Handler,
 		},
 		{
 			MethodName: "TrimTopic",

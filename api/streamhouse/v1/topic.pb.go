@@ -38,7 +38,10 @@ type Topic struct {
 	// AlterTopicRequest.enable_compaction.
 	CompactionHeld bool `protobuf:"varint,6,opt,name=compaction_held,json=compactionHeld,proto3" json:"compaction_held,omitempty"`
 	// The name of the mirror that copies the topic, which is then read-only. It is empty once the topic is promoted.
-	Mirror        string `protobuf:"bytes,7,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Mirror string `protobuf:"bytes,7,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// Orders the topics that have had this name: the one that was created or restored later has the higher number. Unless the
+	// topic has been restored, it is the ID of its first partition. Older nodes leave it 0.
+	Incarnation   uint64 `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,6 +123,13 @@ func (x *Topic) GetMirror() string {
 		return x.Mirror
 	}
 	return ""
+}
+
+func (x *Topic) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
 }
 
 // Partition is an ordered log of records with increasing offsets.
@@ -1058,9 +1068,14 @@ func (x *DeleteTopicRequest) GetName() string {
 	return ""
 }
 
-// DeleteTopicResponse is empty.
+// DeleteTopicResponse says whether the deletion can be undone.
 type DeleteTopicResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The 16-byte UUID of the deleted topic. Older nodes leave it empty.
+	Uuid []byte `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// Until when UndeleteTopic can restore the topic, in milliseconds since the Unix epoch. It is 0 if the deletion is
+	// permanent: below feature level 19, with an --undelete-window of 0, and for a mirror's copy that was not promoted.
+	ExpiresMs     int64 `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1093,6 +1108,20 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
 	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DeleteTopicResponse) GetUuid() []byte {
+	if x != nil {
+		return x.Uuid
+	}
+	return nil
+}
+
+func (x *DeleteTopicResponse) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
 }
 
 // TrimTopicRequest selects the records to delete.
@@ -1211,7 +1240,7 @@ var File_streamhouse_v1_topic_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\n" +
-	"\x1astreamhouse/v1/topic.proto\x12\x0estreamhouse.v1\"\xc0\x02\n" +
+	"\x1astreamhouse/v1/topic.proto\x12\x0estreamhouse.v1\"\xe2\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x129\n" +
@@ -1222,7 +1251,8 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12'\n" +
 	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x12\x16\n" +
-	"\x06mirror\x18\a \x01(\tR\x06mirror\x1a9\n" +
+	"\x06mirror\x18\a \x01(\tR\x06mirror\x12 \n" +
+	"\vincarnation\x18\b \x01(\x04R\vincarnation\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfb\x02\n" +
@@ -1314,8 +1344,11 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\x12-\n" +
 	"\x12compaction_enabled\x18\x02 \x01(\bR\x11compactionEnabled\"(\n" +
 	"\x12DeleteTopicRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
-	"\x13DeleteTopicResponse\"\xd8\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"H\n" +
+	"\x13DeleteTopicResponse\x12\x12\n" +
+	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\"\xd8\x01\n" +
 	"\x10TrimTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12Z\n" +
 	"\x0ebefore_offsets\x18\x02 \x03(\v23.streamhouse.v1.TrimTopicRequest.BeforeOffsetsEntryR\rbeforeOffsets\x12\x12\n" +

@@ -138,6 +138,7 @@ type Command struct {
 	//	*Command_SealSegments
 	//	*Command_UnsealSegments
 	//	*Command_DiscardReference
+	//	*Command_UndeleteTopic
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -585,6 +586,15 @@ func (x *Command) GetDiscardReference() *DiscardReference {
 	return nil
 }
 
+func (x *Command) GetUndeleteTopic() *UndeleteTopic {
+	if x != nil {
+		if x, ok := x.Command.(*Command_UndeleteTopic); ok {
+			return x.UndeleteTopic
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -769,6 +779,10 @@ type Command_DiscardReference struct {
 	DiscardReference *DiscardReference `protobuf:"bytes,48,opt,name=discard_reference,json=discardReference,proto3,oneof"`
 }
 
+type Command_UndeleteTopic struct {
+	UndeleteTopic *UndeleteTopic `protobuf:"bytes,49,opt,name=undelete_topic,json=undeleteTopic,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -858,6 +872,8 @@ func (*Command_SealSegments) isCommand_Command() {}
 func (*Command_UnsealSegments) isCommand_Command() {}
 
 func (*Command_DiscardReference) isCommand_Command() {}
+
+func (*Command_UndeleteTopic) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -1651,13 +1667,18 @@ func (x *AlterTopic) GetConfigChecksum() uint64 {
 	return 0
 }
 
-// DeleteTopic deletes a topic.
+// DeleteTopic deletes a topic. Without expires_ms, it also deletes a topic that is in the trash.
 type DeleteTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The UUID of the topic to delete. A different topic with the same name is not affected.
-	Uuid          []byte `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	TimeMs        int64  `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	Uuid   []byte `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	TimeMs int64  `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// If set, the topic moves to the trash until this time. This field and the next two require feature level 19.
+	ExpiresMs int64  `protobuf:"varint,4,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	DeletedBy string `protobuf:"bytes,5,opt,name=deleted_by,json=deletedBy,proto3" json:"deleted_by,omitempty"`
+	// The topic's restore_id as the proposer saw it. The command is rejected if the topic has been restored since.
+	RestoreId     uint64 `protobuf:"varint,6,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1713,6 +1734,116 @@ func (x *DeleteTopic) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *DeleteTopic) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *DeleteTopic) GetDeletedBy() string {
+	if x != nil {
+		return x.DeletedBy
+	}
+	return ""
+}
+
+func (x *DeleteTopic) GetRestoreId() uint64 {
+	if x != nil {
+		return x.RestoreId
+	}
+	return 0
+}
+
+// UndeleteTopic restores a topic from the trash. It requires feature level 19.
+type UndeleteTopic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Uuid  []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// The topic's restore_id as the proposer saw it.
+	RestoreId uint64 `protobuf:"varint,2,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	// The name under which the topic is restored.
+	Name      string            `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	SetConfig map[string]string `protobuf:"bytes,4,rep,name=set_config,json=setConfig,proto3" json:"set_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The Raft terms of the shards that hold the topic, or have held the last topic with that name, by shard number.
+	Terms map[uint32]uint64 `protobuf:"bytes,5,rep,name=terms,proto3" json:"terms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Deletes the topic that has the name, in the same step.
+	Replace       *DeleteTopic `protobuf:"bytes,6,opt,name=replace,proto3" json:"replace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndeleteTopic) Reset() {
+	*x = UndeleteTopic{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndeleteTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndeleteTopic) ProtoMessage() {}
+
+func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndeleteTopic.ProtoReflect.Descriptor instead.
+func (*UndeleteTopic) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *UndeleteTopic) GetUuid() []byte {
+	if x != nil {
+		return x.Uuid
+	}
+	return nil
+}
+
+func (x *UndeleteTopic) GetRestoreId() uint64 {
+	if x != nil {
+		return x.RestoreId
+	}
+	return 0
+}
+
+func (x *UndeleteTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UndeleteTopic) GetSetConfig() map[string]string {
+	if x != nil {
+		return x.SetConfig
+	}
+	return nil
+}
+
+func (x *UndeleteTopic) GetTerms() map[uint32]uint64 {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+func (x *UndeleteTopic) GetReplace() *DeleteTopic {
+	if x != nil {
+		return x.Replace
+	}
+	return nil
+}
+
 // PurgeTopic records that a shard has dropped its partitions of a deleted topic.
 type PurgeTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1726,7 +1857,7 @@ type PurgeTopic struct {
 
 func (x *PurgeTopic) Reset() {
 	*x = PurgeTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1869,7 @@ func (x *PurgeTopic) String() string {
 func (*PurgeTopic) ProtoMessage() {}
 
 func (x *PurgeTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1882,7 @@ func (x *PurgeTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeTopic.ProtoReflect.Descriptor instead.
 func (*PurgeTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PurgeTopic) GetUuid() []byte {
@@ -1792,7 +1923,7 @@ type CommitSegments struct {
 
 func (x *CommitSegments) Reset() {
 	*x = CommitSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1935,7 @@ func (x *CommitSegments) String() string {
 func (*CommitSegments) ProtoMessage() {}
 
 func (x *CommitSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1948,7 @@ func (x *CommitSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitSegments.ProtoReflect.Descriptor instead.
 func (*CommitSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CommitSegments) GetObject() string {
@@ -1882,7 +2013,7 @@ type ReplaceSegments struct {
 
 func (x *ReplaceSegments) Reset() {
 	*x = ReplaceSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1894,7 +2025,7 @@ func (x *ReplaceSegments) String() string {
 func (*ReplaceSegments) ProtoMessage() {}
 
 func (x *ReplaceSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1907,7 +2038,7 @@ func (x *ReplaceSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceSegments.ProtoReflect.Descriptor instead.
 func (*ReplaceSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReplaceSegments) GetObject() string {
@@ -1976,7 +2107,7 @@ type MergeSegments struct {
 
 func (x *MergeSegments) Reset() {
 	*x = MergeSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2119,7 @@ func (x *MergeSegments) String() string {
 func (*MergeSegments) ProtoMessage() {}
 
 func (x *MergeSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2132,7 @@ func (x *MergeSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeSegments.ProtoReflect.Descriptor instead.
 func (*MergeSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MergeSegments) GetObject() string {
@@ -2077,7 +2208,7 @@ type NoteCompaction struct {
 
 func (x *NoteCompaction) Reset() {
 	*x = NoteCompaction{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2220,7 @@ func (x *NoteCompaction) String() string {
 func (*NoteCompaction) ProtoMessage() {}
 
 func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2233,7 @@ func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteCompaction.ProtoReflect.Descriptor instead.
 func (*NoteCompaction) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NoteCompaction) GetPartitionId() uint64 {
@@ -2152,7 +2283,7 @@ type ExpireTombstones struct {
 
 func (x *ExpireTombstones) Reset() {
 	*x = ExpireTombstones{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +2295,7 @@ func (x *ExpireTombstones) String() string {
 func (*ExpireTombstones) ProtoMessage() {}
 
 func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2308,7 @@ func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireTombstones.ProtoReflect.Descriptor instead.
 func (*ExpireTombstones) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExpireTombstones) GetPartitionId() uint64 {
@@ -2212,7 +2343,7 @@ type TrimPartition struct {
 
 func (x *TrimPartition) Reset() {
 	*x = TrimPartition{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2355,7 @@ func (x *TrimPartition) String() string {
 func (*TrimPartition) ProtoMessage() {}
 
 func (x *TrimPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2368,7 @@ func (x *TrimPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimPartition.ProtoReflect.Descriptor instead.
 func (*TrimPartition) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TrimPartition) GetPartitionId() uint64 {
@@ -2291,7 +2422,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2303,7 +2434,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2316,7 +2447,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DropObjects) GetObjects() []string {
@@ -2350,7 +2481,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2493,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2506,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ForgetObjects) GetObjects() []string {
@@ -2395,7 +2526,7 @@ type BeginBackup struct {
 
 func (x *BeginBackup) Reset() {
 	*x = BeginBackup{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2407,7 +2538,7 @@ func (x *BeginBackup) String() string {
 func (*BeginBackup) ProtoMessage() {}
 
 func (x *BeginBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2420,7 +2551,7 @@ func (x *BeginBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBackup.ProtoReflect.Descriptor instead.
 func (*BeginBackup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 // AllocateProducerIDs reserves a block of producer IDs.
@@ -2433,7 +2564,7 @@ type AllocateProducerIDs struct {
 
 func (x *AllocateProducerIDs) Reset() {
 	*x = AllocateProducerIDs{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2445,7 +2576,7 @@ func (x *AllocateProducerIDs) String() string {
 func (*AllocateProducerIDs) ProtoMessage() {}
 
 func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2458,7 +2589,7 @@ func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIDs.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIDs) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AllocateProducerIDs) GetCount() uint32 {
@@ -2485,7 +2616,7 @@ type AlterGroupConfig struct {
 
 func (x *AlterGroupConfig) Reset() {
 	*x = AlterGroupConfig{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2497,7 +2628,7 @@ func (x *AlterGroupConfig) String() string {
 func (*AlterGroupConfig) ProtoMessage() {}
 
 func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2510,7 +2641,7 @@ func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterGroupConfig.ProtoReflect.Descriptor instead.
 func (*AlterGroupConfig) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AlterGroupConfig) GetGroup() string {
@@ -2560,7 +2691,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2572,7 +2703,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2585,7 +2716,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2628,7 +2759,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +2771,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +2784,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Result) GetRejection() *Rejection {
@@ -2733,7 +2864,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2876,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2889,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Rejection) GetReason() int32 {
@@ -2786,7 +2917,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xdd\x1a\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xaa\x1b\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2842,7 +2973,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"note_audit\x18- \x01(\v2\x1e.streamhouse.meta.v1.NoteAuditH\x00R\tnoteAudit\x12H\n" +
 	"\rseal_segments\x18. \x01(\v2!.streamhouse.meta.v1.SealSegmentsH\x00R\fsealSegments\x12N\n" +
 	"\x0funseal_segments\x18/ \x01(\v2#.streamhouse.meta.v1.UnsealSegmentsH\x00R\x0eunsealSegments\x12T\n" +
-	"\x11discard_reference\x180 \x01(\v2%.streamhouse.meta.v1.DiscardReferenceH\x00R\x10discardReferenceB\t\n" +
+	"\x11discard_reference\x180 \x01(\v2%.streamhouse.meta.v1.DiscardReferenceH\x00R\x10discardReference\x12K\n" +
+	"\x0eundelete_topic\x181 \x01(\v2\".streamhouse.meta.v1.UndeleteTopicH\x00R\rundeleteTopicB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -2923,11 +3055,33 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x0fconfig_checksum\x18\x06 \x01(\x06R\x0econfigChecksum\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xab\x01\n" +
 	"\vDeleteTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12\x17\n" +
-	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\"J\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x04 \x01(\x03R\texpiresMs\x12\x1d\n" +
+	"\n" +
+	"deleted_by\x18\x05 \x01(\tR\tdeletedBy\x12\x1d\n" +
+	"\n" +
+	"restore_id\x18\x06 \x01(\x04R\trestoreId\"\xa1\x03\n" +
+	"\rUndeleteTopic\x12\x12\n" +
+	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x1d\n" +
+	"\n" +
+	"restore_id\x18\x02 \x01(\x04R\trestoreId\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12P\n" +
+	"\n" +
+	"set_config\x18\x04 \x03(\v21.streamhouse.meta.v1.UndeleteTopic.SetConfigEntryR\tsetConfig\x12C\n" +
+	"\x05terms\x18\x05 \x03(\v2-.streamhouse.meta.v1.UndeleteTopic.TermsEntryR\x05terms\x12:\n" +
+	"\areplace\x18\x06 \x01(\v2 .streamhouse.meta.v1.DeleteTopicR\areplace\x1a<\n" +
+	"\x0eSetConfigEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
+	"\n" +
+	"TermsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"J\n" +
 	"\n" +
 	"PurgeTopic\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x14\n" +
@@ -3031,7 +3185,7 @@ func file_streamhouse_meta_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(SegmentOutcome)(0),         // 0: streamhouse.meta.v1.SegmentOutcome
 	(*Command)(nil),             // 1: streamhouse.meta.v1.Command
@@ -3047,49 +3201,52 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*CreateTopic)(nil),         // 11: streamhouse.meta.v1.CreateTopic
 	(*AlterTopic)(nil),          // 12: streamhouse.meta.v1.AlterTopic
 	(*DeleteTopic)(nil),         // 13: streamhouse.meta.v1.DeleteTopic
-	(*PurgeTopic)(nil),          // 14: streamhouse.meta.v1.PurgeTopic
-	(*CommitSegments)(nil),      // 15: streamhouse.meta.v1.CommitSegments
-	(*ReplaceSegments)(nil),     // 16: streamhouse.meta.v1.ReplaceSegments
-	(*MergeSegments)(nil),       // 17: streamhouse.meta.v1.MergeSegments
-	(*NoteCompaction)(nil),      // 18: streamhouse.meta.v1.NoteCompaction
-	(*ExpireTombstones)(nil),    // 19: streamhouse.meta.v1.ExpireTombstones
-	(*TrimPartition)(nil),       // 20: streamhouse.meta.v1.TrimPartition
-	(*DropObjects)(nil),         // 21: streamhouse.meta.v1.DropObjects
-	(*ForgetObjects)(nil),       // 22: streamhouse.meta.v1.ForgetObjects
-	(*BeginBackup)(nil),         // 23: streamhouse.meta.v1.BeginBackup
-	(*AllocateProducerIDs)(nil), // 24: streamhouse.meta.v1.AllocateProducerIDs
-	(*AlterGroupConfig)(nil),    // 25: streamhouse.meta.v1.AlterGroupConfig
-	(*SetFeatureLevel)(nil),     // 26: streamhouse.meta.v1.SetFeatureLevel
-	(*Result)(nil),              // 27: streamhouse.meta.v1.Result
-	(*Rejection)(nil),           // 28: streamhouse.meta.v1.Rejection
-	nil,                         // 29: streamhouse.meta.v1.RegisterNode.ListenersEntry
-	nil,                         // 30: streamhouse.meta.v1.CreateTopic.ConfigEntry
-	nil,                         // 31: streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	nil,                         // 32: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	(*ChangeAccess)(nil),        // 33: streamhouse.meta.v1.ChangeAccess
-	(*ChangeSchemas)(nil),       // 34: streamhouse.meta.v1.ChangeSchemas
-	(*SchemasSaved)(nil),        // 35: streamhouse.meta.v1.SchemasSaved
-	(*AddShard)(nil),            // 36: streamhouse.meta.v1.AddShard
-	(*SetShardState)(nil),       // 37: streamhouse.meta.v1.SetShardState
-	(*SetScaling)(nil),          // 38: streamhouse.meta.v1.SetScaling
-	(*StartMove)(nil),           // 39: streamhouse.meta.v1.StartMove
-	(*FinishMove)(nil),          // 40: streamhouse.meta.v1.FinishMove
-	(*CancelMove)(nil),          // 41: streamhouse.meta.v1.CancelMove
-	(*PinPartitions)(nil),       // 42: streamhouse.meta.v1.PinPartitions
-	(*ChangeMirror)(nil),        // 43: streamhouse.meta.v1.ChangeMirror
-	(*ChangeShareGroup)(nil),    // 44: streamhouse.meta.v1.ChangeShareGroup
-	(*SaveShareOffsets)(nil),    // 45: streamhouse.meta.v1.SaveShareOffsets
-	(*CopyShareOffsets)(nil),    // 46: streamhouse.meta.v1.CopyShareOffsets
-	(*OpenGeneration)(nil),      // 47: streamhouse.meta.v1.OpenGeneration
-	(*SweepGenerations)(nil),    // 48: streamhouse.meta.v1.SweepGenerations
-	(*NoteAudit)(nil),           // 49: streamhouse.meta.v1.NoteAudit
-	(*SealSegments)(nil),        // 50: streamhouse.meta.v1.SealSegments
-	(*UnsealSegments)(nil),      // 51: streamhouse.meta.v1.UnsealSegments
-	(*DiscardReference)(nil),    // 52: streamhouse.meta.v1.DiscardReference
-	(NodeState)(0),              // 53: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 54: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 55: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 56: streamhouse.meta.v1.SegmentEntry
+	(*UndeleteTopic)(nil),       // 14: streamhouse.meta.v1.UndeleteTopic
+	(*PurgeTopic)(nil),          // 15: streamhouse.meta.v1.PurgeTopic
+	(*CommitSegments)(nil),      // 16: streamhouse.meta.v1.CommitSegments
+	(*ReplaceSegments)(nil),     // 17: streamhouse.meta.v1.ReplaceSegments
+	(*MergeSegments)(nil),       // 18: streamhouse.meta.v1.MergeSegments
+	(*NoteCompaction)(nil),      // 19: streamhouse.meta.v1.NoteCompaction
+	(*ExpireTombstones)(nil),    // 20: streamhouse.meta.v1.ExpireTombstones
+	(*TrimPartition)(nil),       // 21: streamhouse.meta.v1.TrimPartition
+	(*DropObjects)(nil),         // 22: streamhouse.meta.v1.DropObjects
+	(*ForgetObjects)(nil),       // 23: streamhouse.meta.v1.ForgetObjects
+	(*BeginBackup)(nil),         // 24: streamhouse.meta.v1.BeginBackup
+	(*AllocateProducerIDs)(nil), // 25: streamhouse.meta.v1.AllocateProducerIDs
+	(*AlterGroupConfig)(nil),    // 26: streamhouse.meta.v1.AlterGroupConfig
+	(*SetFeatureLevel)(nil),     // 27: streamhouse.meta.v1.SetFeatureLevel
+	(*Result)(nil),              // 28: streamhouse.meta.v1.Result
+	(*Rejection)(nil),           // 29: streamhouse.meta.v1.Rejection
+	nil,                         // 30: streamhouse.meta.v1.RegisterNode.ListenersEntry
+	nil,                         // 31: streamhouse.meta.v1.CreateTopic.ConfigEntry
+	nil,                         // 32: streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	nil,                         // 33: streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
+	nil,                         // 34: streamhouse.meta.v1.UndeleteTopic.TermsEntry
+	nil,                         // 35: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	(*ChangeAccess)(nil),        // 36: streamhouse.meta.v1.ChangeAccess
+	(*ChangeSchemas)(nil),       // 37: streamhouse.meta.v1.ChangeSchemas
+	(*SchemasSaved)(nil),        // 38: streamhouse.meta.v1.SchemasSaved
+	(*AddShard)(nil),            // 39: streamhouse.meta.v1.AddShard
+	(*SetShardState)(nil),       // 40: streamhouse.meta.v1.SetShardState
+	(*SetScaling)(nil),          // 41: streamhouse.meta.v1.SetScaling
+	(*StartMove)(nil),           // 42: streamhouse.meta.v1.StartMove
+	(*FinishMove)(nil),          // 43: streamhouse.meta.v1.FinishMove
+	(*CancelMove)(nil),          // 44: streamhouse.meta.v1.CancelMove
+	(*PinPartitions)(nil),       // 45: streamhouse.meta.v1.PinPartitions
+	(*ChangeMirror)(nil),        // 46: streamhouse.meta.v1.ChangeMirror
+	(*ChangeShareGroup)(nil),    // 47: streamhouse.meta.v1.ChangeShareGroup
+	(*SaveShareOffsets)(nil),    // 48: streamhouse.meta.v1.SaveShareOffsets
+	(*CopyShareOffsets)(nil),    // 49: streamhouse.meta.v1.CopyShareOffsets
+	(*OpenGeneration)(nil),      // 50: streamhouse.meta.v1.OpenGeneration
+	(*SweepGenerations)(nil),    // 51: streamhouse.meta.v1.SweepGenerations
+	(*NoteAudit)(nil),           // 52: streamhouse.meta.v1.NoteAudit
+	(*SealSegments)(nil),        // 53: streamhouse.meta.v1.SealSegments
+	(*UnsealSegments)(nil),      // 54: streamhouse.meta.v1.UnsealSegments
+	(*DiscardReference)(nil),    // 55: streamhouse.meta.v1.DiscardReference
+	(NodeState)(0),              // 56: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 57: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 58: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 59: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -3102,64 +3259,68 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	11, // 7: streamhouse.meta.v1.Command.create_topic:type_name -> streamhouse.meta.v1.CreateTopic
 	12, // 8: streamhouse.meta.v1.Command.alter_topic:type_name -> streamhouse.meta.v1.AlterTopic
 	13, // 9: streamhouse.meta.v1.Command.delete_topic:type_name -> streamhouse.meta.v1.DeleteTopic
-	14, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
-	15, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
-	20, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
-	21, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
-	22, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
-	24, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
-	26, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
-	16, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
-	33, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
+	15, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
+	16, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
+	21, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
+	22, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
+	23, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
+	25, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
+	27, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
+	17, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
+	36, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
 	2,  // 19: streamhouse.meta.v1.Command.batch:type_name -> streamhouse.meta.v1.Batch
-	17, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
-	18, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
-	19, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
-	34, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
-	35, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
-	23, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
-	25, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
-	36, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
-	37, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
-	38, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
-	39, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
-	40, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
-	41, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
-	42, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
-	43, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
-	44, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
-	45, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
-	46, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
+	18, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
+	19, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
+	20, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
+	37, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
+	38, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
+	24, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
+	26, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
+	39, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
+	40, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
+	41, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
+	42, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
+	43, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
+	44, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
+	45, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
+	46, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
+	47, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
+	48, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
+	49, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
 	6,  // 38: streamhouse.meta.v1.Command.cordon_node:type_name -> streamhouse.meta.v1.CordonNode
-	47, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
-	48, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
-	49, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
-	50, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
-	51, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
-	52, // 44: streamhouse.meta.v1.Command.discard_reference:type_name -> streamhouse.meta.v1.DiscardReference
-	1,  // 45: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	38, // 46: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	29, // 47: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	53, // 48: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	54, // 49: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	54, // 50: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	55, // 51: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	30, // 52: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	31, // 53: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	56, // 54: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	56, // 55: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	56, // 56: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	56, // 57: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	32, // 58: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	38, // 59: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	28, // 60: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 61: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	27, // 62: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	50, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
+	51, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
+	52, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
+	53, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
+	54, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
+	55, // 44: streamhouse.meta.v1.Command.discard_reference:type_name -> streamhouse.meta.v1.DiscardReference
+	14, // 45: streamhouse.meta.v1.Command.undelete_topic:type_name -> streamhouse.meta.v1.UndeleteTopic
+	1,  // 46: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	41, // 47: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	30, // 48: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	56, // 49: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	57, // 50: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	57, // 51: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	58, // 52: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	31, // 53: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	32, // 54: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	33, // 55: streamhouse.meta.v1.UndeleteTopic.set_config:type_name -> streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
+	34, // 56: streamhouse.meta.v1.UndeleteTopic.terms:type_name -> streamhouse.meta.v1.UndeleteTopic.TermsEntry
+	13, // 57: streamhouse.meta.v1.UndeleteTopic.replace:type_name -> streamhouse.meta.v1.DeleteTopic
+	59, // 58: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	59, // 59: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	59, // 60: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	59, // 61: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	35, // 62: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	41, // 63: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	29, // 64: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 65: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	28, // 66: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -3220,6 +3381,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_SealSegments)(nil),
 		(*Command_UnsealSegments)(nil),
 		(*Command_DiscardReference)(nil),
+		(*Command_UndeleteTopic)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3227,7 +3389,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_command_proto_rawDesc), len(file_streamhouse_meta_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   32,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

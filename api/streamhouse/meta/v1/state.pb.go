@@ -1319,7 +1319,11 @@ type TopicItem struct {
 	// Producers with lower IDs may have written to a deleted topic with the same name, or below feature level 13.
 	FirstProducerId int64 `protobuf:"varint,7,opt,name=first_producer_id,json=firstProducerId,proto3" json:"first_producer_id,omitempty"`
 	// Set if an existing mirror has created the topic. It requires feature level 14.
-	Mirror        *TopicMirror `protobuf:"bytes,8,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Mirror *TopicMirror `protobuf:"bytes,8,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// Set if the topic is in the trash. This field and the next require feature level 19.
+	Deletion *TopicDeletion `protobuf:"bytes,9,opt,name=deletion,proto3" json:"deletion,omitempty"`
+	// The number that the topic's last restore took from the counter of partition IDs, or 0.
+	RestoreId     uint64 `protobuf:"varint,10,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1410,6 +1414,90 @@ func (x *TopicItem) GetMirror() *TopicMirror {
 	return nil
 }
 
+func (x *TopicItem) GetDeletion() *TopicDeletion {
+	if x != nil {
+		return x.Deletion
+	}
+	return nil
+}
+
+func (x *TopicItem) GetRestoreId() uint64 {
+	if x != nil {
+		return x.RestoreId
+	}
+	return 0
+}
+
+// TopicDeletion describes a topic in the trash.
+type TopicDeletion struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	DeletedMs int64                  `protobuf:"varint,1,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
+	ExpiresMs int64                  `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	DeletedBy string                 `protobuf:"bytes,3,opt,name=deleted_by,json=deletedBy,proto3" json:"deleted_by,omitempty"`
+	// The size of the topic's segments at the deletion.
+	SegmentBytes  int64 `protobuf:"varint,4,opt,name=segment_bytes,json=segmentBytes,proto3" json:"segment_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicDeletion) Reset() {
+	*x = TopicDeletion{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicDeletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicDeletion) ProtoMessage() {}
+
+func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicDeletion.ProtoReflect.Descriptor instead.
+func (*TopicDeletion) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TopicDeletion) GetDeletedMs() int64 {
+	if x != nil {
+		return x.DeletedMs
+	}
+	return 0
+}
+
+func (x *TopicDeletion) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *TopicDeletion) GetDeletedBy() string {
+	if x != nil {
+		return x.DeletedBy
+	}
+	return ""
+}
+
+func (x *TopicDeletion) GetSegmentBytes() int64 {
+	if x != nil {
+		return x.SegmentBytes
+	}
+	return 0
+}
+
 // PartitionItem is a partition with its first segments. Subsequent items with the same partition ID contain only
 // additional segments.
 type PartitionItem struct {
@@ -1443,7 +1531,7 @@ type PartitionItem struct {
 
 func (x *PartitionItem) Reset() {
 	*x = PartitionItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1543,7 @@ func (x *PartitionItem) String() string {
 func (*PartitionItem) ProtoMessage() {}
 
 func (x *PartitionItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1556,7 @@ func (x *PartitionItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionItem.ProtoReflect.Descriptor instead.
 func (*PartitionItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PartitionItem) GetPartitionId() uint64 {
@@ -1604,7 +1692,7 @@ type SegmentRef struct {
 
 func (x *SegmentRef) Reset() {
 	*x = SegmentRef{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1704,7 @@ func (x *SegmentRef) String() string {
 func (*SegmentRef) ProtoMessage() {}
 
 func (x *SegmentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1717,7 @@ func (x *SegmentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentRef.ProtoReflect.Descriptor instead.
 func (*SegmentRef) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SegmentRef) GetObject() string {
@@ -1671,7 +1759,7 @@ type PageSummary struct {
 
 func (x *PageSummary) Reset() {
 	*x = PageSummary{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1771,7 @@ func (x *PageSummary) String() string {
 func (*PageSummary) ProtoMessage() {}
 
 func (x *PageSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1784,7 @@ func (x *PageSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageSummary.ProtoReflect.Descriptor instead.
 func (*PageSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PageSummary) GetSegments() int64 {
@@ -1754,7 +1842,7 @@ type ReleasedPageItem struct {
 
 func (x *ReleasedPageItem) Reset() {
 	*x = ReleasedPageItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1854,7 @@ func (x *ReleasedPageItem) String() string {
 func (*ReleasedPageItem) ProtoMessage() {}
 
 func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1867,7 @@ func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedPageItem.ProtoReflect.Descriptor instead.
 func (*ReleasedPageItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReleasedPageItem) GetReference() *SegmentRef {
@@ -1812,13 +1900,15 @@ type DeletedTopicItem struct {
 	// The shards that have not dropped their partitions yet.
 	PendingShards []uint32 `protobuf:"varint,4,rep,packed,name=pending_shards,json=pendingShards,proto3" json:"pending_shards,omitempty"`
 	DeletedMs     int64    `protobuf:"varint,5,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
+	// True if the topic was removed from the trash before its window ended. It requires feature level 19.
+	Evicted       bool `protobuf:"varint,6,opt,name=evicted,proto3" json:"evicted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeletedTopicItem) Reset() {
 	*x = DeletedTopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +1920,7 @@ func (x *DeletedTopicItem) String() string {
 func (*DeletedTopicItem) ProtoMessage() {}
 
 func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +1933,7 @@ func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicItem.ProtoReflect.Descriptor instead.
 func (*DeletedTopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeletedTopicItem) GetUuid() []byte {
@@ -1881,6 +1971,13 @@ func (x *DeletedTopicItem) GetDeletedMs() int64 {
 	return 0
 }
 
+func (x *DeletedTopicItem) GetEvicted() bool {
+	if x != nil {
+		return x.Evicted
+	}
+	return false
+}
+
 // GroupConfigItem holds the settings of a consumer group. It requires feature level 8.
 type GroupConfigItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1892,7 +1989,7 @@ type GroupConfigItem struct {
 
 func (x *GroupConfigItem) Reset() {
 	*x = GroupConfigItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2001,7 @@ func (x *GroupConfigItem) String() string {
 func (*GroupConfigItem) ProtoMessage() {}
 
 func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2014,7 @@ func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConfigItem.ProtoReflect.Descriptor instead.
 func (*GroupConfigItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupConfigItem) GetGroup() string {
@@ -1953,7 +2050,7 @@ type PlacementItem struct {
 
 func (x *PlacementItem) Reset() {
 	*x = PlacementItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1965,7 +2062,7 @@ func (x *PlacementItem) String() string {
 func (*PlacementItem) ProtoMessage() {}
 
 func (x *PlacementItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,7 +2075,7 @@ func (x *PlacementItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementItem.ProtoReflect.Descriptor instead.
 func (*PlacementItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PlacementItem) GetTopic() string {
@@ -2030,7 +2127,7 @@ type DroppedObjectItem struct {
 
 func (x *DroppedObjectItem) Reset() {
 	*x = DroppedObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2139,7 @@ func (x *DroppedObjectItem) String() string {
 func (*DroppedObjectItem) ProtoMessage() {}
 
 func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2152,7 @@ func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedObjectItem.ProtoReflect.Descriptor instead.
 func (*DroppedObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DroppedObjectItem) GetObject() string {
@@ -2102,7 +2199,7 @@ type ObjectItem struct {
 
 func (x *ObjectItem) Reset() {
 	*x = ObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2211,7 @@ func (x *ObjectItem) String() string {
 func (*ObjectItem) ProtoMessage() {}
 
 func (x *ObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2224,7 @@ func (x *ObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectItem.ProtoReflect.Descriptor instead.
 func (*ObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ObjectItem) GetObject() string {
@@ -2197,7 +2294,7 @@ type ObjectFooter struct {
 
 func (x *ObjectFooter) Reset() {
 	*x = ObjectFooter{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2306,7 @@ func (x *ObjectFooter) String() string {
 func (*ObjectFooter) ProtoMessage() {}
 
 func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2319,7 @@ func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFooter.ProtoReflect.Descriptor instead.
 func (*ObjectFooter) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ObjectFooter) GetVersion() uint32 {
@@ -2299,7 +2396,7 @@ type FooterSegment struct {
 
 func (x *FooterSegment) Reset() {
 	*x = FooterSegment{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2408,7 @@ func (x *FooterSegment) String() string {
 func (*FooterSegment) ProtoMessage() {}
 
 func (x *FooterSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2421,7 @@ func (x *FooterSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FooterSegment.ProtoReflect.Descriptor instead.
 func (*FooterSegment) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FooterSegment) GetEntry() *SegmentEntry {
@@ -2511,7 +2608,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1c.streamhouse.meta.v1.ReplicaR\breplicas\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12,\n" +
-	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\x85\x03\n" +
+	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xe4\x03\n" +
 	"\tTopicItem\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12B\n" +
@@ -2521,10 +2618,22 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\rpartition_ids\x18\x05 \x03(\x04R\fpartitionIds\x12'\n" +
 	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x12*\n" +
 	"\x11first_producer_id\x18\a \x01(\x03R\x0ffirstProducerId\x128\n" +
-	"\x06mirror\x18\b \x01(\v2 .streamhouse.meta.v1.TopicMirrorR\x06mirror\x1a9\n" +
+	"\x06mirror\x18\b \x01(\v2 .streamhouse.meta.v1.TopicMirrorR\x06mirror\x12>\n" +
+	"\bdeletion\x18\t \x01(\v2\".streamhouse.meta.v1.TopicDeletionR\bdeletion\x12\x1d\n" +
+	"\n" +
+	"restore_id\x18\n" +
+	" \x01(\x04R\trestoreId\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa3\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x91\x01\n" +
+	"\rTopicDeletion\x12\x1d\n" +
+	"\n" +
+	"deleted_ms\x18\x01 \x01(\x03R\tdeletedMs\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\x12\x1d\n" +
+	"\n" +
+	"deleted_by\x18\x03 \x01(\tR\tdeletedBy\x12#\n" +
+	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\"\xa3\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -2562,14 +2671,15 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\treference\x18\x01 \x01(\v2\x1f.streamhouse.meta.v1.SegmentRefR\treference\x12\x1d\n" +
 	"\n" +
 	"deleted_ms\x18\x02 \x01(\x03R\tdeletedMs\x12\x19\n" +
-	"\bin_doubt\x18\x03 \x01(\bR\ainDoubt\"\xa5\x01\n" +
+	"\bin_doubt\x18\x03 \x01(\bR\ainDoubt\"\xbf\x01\n" +
 	"\x10DeletedTopicItem\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
 	"\rpartition_ids\x18\x03 \x03(\x04R\fpartitionIds\x12%\n" +
 	"\x0epending_shards\x18\x04 \x03(\rR\rpendingShards\x12\x1d\n" +
 	"\n" +
-	"deleted_ms\x18\x05 \x01(\x03R\tdeletedMs\"\xac\x01\n" +
+	"deleted_ms\x18\x05 \x01(\x03R\tdeletedMs\x12\x18\n" +
+	"\aevicted\x18\x06 \x01(\bR\aevicted\"\xac\x01\n" +
 	"\x0fGroupConfigItem\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12H\n" +
 	"\x06config\x18\x02 \x03(\v20.streamhouse.meta.v1.GroupConfigItem.ConfigEntryR\x06config\x1a9\n" +
@@ -2645,7 +2755,7 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
 	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
@@ -2658,67 +2768,69 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*NodeItem)(nil),            // 8: streamhouse.meta.v1.NodeItem
 	(*ShardItem)(nil),           // 9: streamhouse.meta.v1.ShardItem
 	(*TopicItem)(nil),           // 10: streamhouse.meta.v1.TopicItem
-	(*PartitionItem)(nil),       // 11: streamhouse.meta.v1.PartitionItem
-	(*SegmentRef)(nil),          // 12: streamhouse.meta.v1.SegmentRef
-	(*PageSummary)(nil),         // 13: streamhouse.meta.v1.PageSummary
-	(*ReleasedPageItem)(nil),    // 14: streamhouse.meta.v1.ReleasedPageItem
-	(*DeletedTopicItem)(nil),    // 15: streamhouse.meta.v1.DeletedTopicItem
-	(*GroupConfigItem)(nil),     // 16: streamhouse.meta.v1.GroupConfigItem
-	(*PlacementItem)(nil),       // 17: streamhouse.meta.v1.PlacementItem
-	(*DroppedObjectItem)(nil),   // 18: streamhouse.meta.v1.DroppedObjectItem
-	(*ObjectItem)(nil),          // 19: streamhouse.meta.v1.ObjectItem
-	(*ObjectFooter)(nil),        // 20: streamhouse.meta.v1.ObjectFooter
-	(*FooterSegment)(nil),       // 21: streamhouse.meta.v1.FooterSegment
-	nil,                         // 22: streamhouse.meta.v1.NodeItem.ListenersEntry
-	nil,                         // 23: streamhouse.meta.v1.TopicItem.ConfigEntry
-	nil,                         // 24: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*SetScaling)(nil),          // 25: streamhouse.meta.v1.SetScaling
-	(*ChangeAccess)(nil),        // 26: streamhouse.meta.v1.ChangeAccess
-	(*SchemaItem)(nil),          // 27: streamhouse.meta.v1.SchemaItem
-	(*LayoutItem)(nil),          // 28: streamhouse.meta.v1.LayoutItem
-	(*MoveItem)(nil),            // 29: streamhouse.meta.v1.MoveItem
-	(*MirrorItem)(nil),          // 30: streamhouse.meta.v1.MirrorItem
-	(*ShareGroupItem)(nil),      // 31: streamhouse.meta.v1.ShareGroupItem
-	(*TopicMirror)(nil),         // 32: streamhouse.meta.v1.TopicMirror
+	(*TopicDeletion)(nil),       // 11: streamhouse.meta.v1.TopicDeletion
+	(*PartitionItem)(nil),       // 12: streamhouse.meta.v1.PartitionItem
+	(*SegmentRef)(nil),          // 13: streamhouse.meta.v1.SegmentRef
+	(*PageSummary)(nil),         // 14: streamhouse.meta.v1.PageSummary
+	(*ReleasedPageItem)(nil),    // 15: streamhouse.meta.v1.ReleasedPageItem
+	(*DeletedTopicItem)(nil),    // 16: streamhouse.meta.v1.DeletedTopicItem
+	(*GroupConfigItem)(nil),     // 17: streamhouse.meta.v1.GroupConfigItem
+	(*PlacementItem)(nil),       // 18: streamhouse.meta.v1.PlacementItem
+	(*DroppedObjectItem)(nil),   // 19: streamhouse.meta.v1.DroppedObjectItem
+	(*ObjectItem)(nil),          // 20: streamhouse.meta.v1.ObjectItem
+	(*ObjectFooter)(nil),        // 21: streamhouse.meta.v1.ObjectFooter
+	(*FooterSegment)(nil),       // 22: streamhouse.meta.v1.FooterSegment
+	nil,                         // 23: streamhouse.meta.v1.NodeItem.ListenersEntry
+	nil,                         // 24: streamhouse.meta.v1.TopicItem.ConfigEntry
+	nil,                         // 25: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*SetScaling)(nil),          // 26: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 27: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 28: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 29: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 30: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 31: streamhouse.meta.v1.MirrorItem
+	(*ShareGroupItem)(nil),      // 32: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 33: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	25, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	26, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
 	6,  // 3: streamhouse.meta.v1.SnapshotHeader.generations:type_name -> streamhouse.meta.v1.Generations
 	8,  // 4: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
 	9,  // 5: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
 	10, // 6: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
-	11, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	15, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	18, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	19, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	26, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	17, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	27, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
-	28, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
-	29, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
-	16, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	30, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	31, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
-	14, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
+	12, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
+	16, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	19, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	20, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	27, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	18, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	28, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	29, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	30, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	17, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	31, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	32, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	15, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
 	0,  // 20: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	22, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	23, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
 	2,  // 22: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	23, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	32, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
-	12, // 25: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 26: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	13, // 27: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
-	12, // 28: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
-	24, // 29: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	21, // 30: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 31: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	24, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	33, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	11, // 25: streamhouse.meta.v1.TopicItem.deletion:type_name -> streamhouse.meta.v1.TopicDeletion
+	13, // 26: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 27: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	14, // 28: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
+	13, // 29: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
+	25, // 30: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	22, // 31: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 32: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -2750,14 +2862,14 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_ShareGroup)(nil),
 		(*SnapshotItem_ReleasedPage)(nil),
 	}
-	file_streamhouse_meta_v1_state_proto_msgTypes[18].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

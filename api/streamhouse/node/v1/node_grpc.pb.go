@@ -29,6 +29,8 @@ const (
 	NodeService_GetHighWatermark_FullMethodName   = "/streamhouse.node.v1.NodeService/GetHighWatermark"
 	NodeService_GetUsage_FullMethodName           = "/streamhouse.node.v1.NodeService/GetUsage"
 	NodeService_Flush_FullMethodName              = "/streamhouse.node.v1.NodeService/Flush"
+	NodeService_ForgetProducers_FullMethodName    = "/streamhouse.node.v1.NodeService/ForgetProducers"
+	NodeService_FindTopicGroups_FullMethodName    = "/streamhouse.node.v1.NodeService/FindTopicGroups"
 	NodeService_Fetch_FullMethodName              = "/streamhouse.node.v1.NodeService/Fetch"
 	NodeService_FindOffset_FullMethodName         = "/streamhouse.node.v1.NodeService/FindOffset"
 	NodeService_CommitOffsets_FullMethodName      = "/streamhouse.node.v1.NodeService/CommitOffsets"
@@ -93,6 +95,10 @@ type NodeServiceClient interface {
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
 	// Flush uploads a partition's pending records. It must be sent to the shard's leader. Older releases lack it.
 	Flush(ctx context.Context, in *FlushRequest, opts ...grpc.CallOption) (*FlushResponse, error)
+	// ForgetProducers makes the leader of a shard forget the producers of trashed partitions, before they are restored.
+	ForgetProducers(ctx context.Context, in *ForgetProducersRequest, opts ...grpc.CallOption) (*ForgetProducersResponse, error)
+	// FindTopicGroups returns the consumer groups of a shard that a restore of a topic affects.
+	FindTopicGroups(ctx context.Context, in *FindTopicGroupsRequest, opts ...grpc.CallOption) (*FindTopicGroupsResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	// FindOffset looks up a timestamp among the replica's records that are not in the object store yet.
@@ -262,6 +268,26 @@ func (c *nodeServiceClient) Flush(ctx context.Context, in *FlushRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FlushResponse)
 	err := c.cc.Invoke(ctx, NodeService_Flush_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) ForgetProducers(ctx context.Context, in *ForgetProducersRequest, opts ...grpc.CallOption) (*ForgetProducersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ForgetProducersResponse)
+	err := c.cc.Invoke(ctx, NodeService_ForgetProducers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) FindTopicGroups(ctx context.Context, in *FindTopicGroupsRequest, opts ...grpc.CallOption) (*FindTopicGroupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindTopicGroupsResponse)
+	err := c.cc.Invoke(ctx, NodeService_FindTopicGroups_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -699,6 +725,10 @@ type NodeServiceServer interface {
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
 	// Flush uploads a partition's pending records. It must be sent to the shard's leader. Older releases lack it.
 	Flush(context.Context, *FlushRequest) (*FlushResponse, error)
+	// ForgetProducers makes the leader of a shard forget the producers of trashed partitions, before they are restored.
+	ForgetProducers(context.Context, *ForgetProducersRequest) (*ForgetProducersResponse, error)
+	// FindTopicGroups returns the consumer groups of a shard that a restore of a topic affects.
+	FindTopicGroups(context.Context, *FindTopicGroupsRequest) (*FindTopicGroupsResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
 	// FindOffset looks up a timestamp among the replica's records that are not in the object store yet.
@@ -824,6 +854,12 @@ func (UnimplementedNodeServiceServer) GetUsage(context.Context, *GetUsageRequest
 }
 func (UnimplementedNodeServiceServer) Flush(context.Context, *FlushRequest) (*FlushResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Flush not implemented")
+}
+func (UnimplementedNodeServiceServer) ForgetProducers(context.Context, *ForgetProducersRequest) (*ForgetProducersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ForgetProducers not implemented")
+}
+func (UnimplementedNodeServiceServer) FindTopicGroups(context.Context, *FindTopicGroupsRequest) (*FindTopicGroupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FindTopicGroups not implemented")
 }
 func (UnimplementedNodeServiceServer) Fetch(context.Context, *FetchRequest) (*FetchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Fetch not implemented")
@@ -1091,6 +1127,42 @@ func _NodeService_Flush_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServiceServer).Flush(ctx, req.(*FlushRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_ForgetProducers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForgetProducersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).ForgetProducers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_ForgetProducers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).ForgetProducers(ctx, req.(*ForgetProducersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_FindTopicGroups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindTopicGroupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).FindTopicGroups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_FindTopicGroups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).FindTopicGroups(ctx, req.(*FindTopicGroupsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1867,6 +1939,14 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Flush",
 			Handler:    _NodeService_Flush_Handler,
+		},
+		{
+			MethodName: "ForgetProducers",
+			Handler:    _NodeService_ForgetProducers_Handler,
+		},
+		{
+			MethodName: "FindTopicGroups",
+			Handler:    _NodeService_FindTopicGroups_Handler,
 		},
 		{
 			MethodName: "Fetch",

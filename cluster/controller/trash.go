@@ -1,0 +1,57 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/google/uuid"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/cluster/metadata"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/storedtime"
+)
+
+// topicTimes corrects times that belong to topics, by their UUIDs.
+type topicTimes = storedtime.Corrector[[16]byte]
+
+// expiredTopics returns the trashed topics whose undelete window has ended. A deletion through a node whose clock was ahead
+// would otherwise keep its records past their deadline.
+func expiredTopics(view *fsm.View, deletions *topicTimes, nowMs int64) (expired []*fsm.Topic) {
+	for t := range view.Trash() {
+		if deletions.Correct(t.UUID, t.Deletion.DeletedMs)+t.Deletion.WindowMs() <= nowMs {
+			expired = append(expired, t)
+		}
+	}
+	return expired
+}
+
+// expireTopics deletes trashed topics permanently. The command of a topic that has been restored in the meantime is rejected.
+func (c *Controller) expireTopics(ctx context.Context, view *fsm.View, topics []*fsm.Topic, nowMs int64) {
+	commands := make([]*metav1.Command, len(topics))
+	for i, t := range topics {
+		commands[i] = fsm.NewCommand(t.DeleteCommand(nowMs))
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	failed := false
+	for i, err := range metadata.ProposeAll(ctx, c.cfg.Metadata, view.FeatureLevel(), commands) {
+		if t := topics[i]; err == nil {
+			c.cfg.Logger.Info("deleted a topic permanently, because its undelete window has ended",
+				"topic", t.Name, "topic_id", uuid.UUID(t.UUID).String())
+		} else if _, rejected := errors.AsType[*fsm.Rejection](err); !rejected && !failed && !errors.Is(err, context.Canceled) {
+			failed = true
+			c.cfg.Logger.Warn("failed to empty the trash; retrying in the next round", "error", err)
+		}
+	}
+}
+
+// ExpiredOffsets estimates how many offsets retention would delete from a topic now. It reads no page, and ignores the queues.
+func ExpiredOffsets(view *fsm.View, t *fsm.Topic, now time.Time) (offsets int64) {
+	config := t.EffectiveConfig()
+	for p := range view.PartitionsOf(t) {
+		offsets += firstRetainedOffset(p, config, &partitionTimes{}, nil, now.UnixMilli()) - p.LogStart
+	}
+	return offsets
+}
