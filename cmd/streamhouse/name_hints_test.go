@@ -145,6 +145,8 @@ func TestNotesOnRules(t *testing.T) {
 	} {
 		s.requireNotes(exitOK, step[0], step[1:]...)
 	}
+	checked := s.run(orderV2, "schema", "check", "order-value", "-", "-o", "json")
+	require.Equal(t, "note: subject \"order-value\" does not exist; did you mean orders-value?\n", checked.stderr)
 	s.requireNotes(exitFailed, "acl remove --operation read --user billing --topic invoces", invoces)
 }
 

@@ -162,7 +162,8 @@ FILE, --type and --reference have the same meaning as for "schema register".`,
 		if len(problems) == 0 {
 			text := "the schema is compatible with subject %q"
 			if _, err := admin.GetSchema(ctx, client.SchemaQuery{Subject: subject}); errors.Is(err, client.ErrSchemaNotFound) {
-				text = "the schema is valid, and subject %q has no versions to compare it with" // the name may be misspelled
+				text = "the schema is valid, and subject %q has no versions to compare it with"
+				a.noteIfMissing(ctx, admin, subjectKind, subject, "does not exist")
 			}
 			return a.printResult(f.format, schemaCheckJSON{true, []string{}}, text, subject)
 		}
