@@ -17,6 +17,9 @@ import (
 // Bucket is the name of the bucket that test clusters use.
 const Bucket = "streamhouse"
 
+// SegmentSuffix ends the names of the objects that hold records.
+const SegmentSuffix = ".seg"
+
 // Options configures a cluster.
 type Options struct {
 	// Nodes is the number of nodes that bootstrap the cluster. The default is 3.

@@ -33,6 +33,8 @@ type Requests struct {
 	Lists, Heads, Gets, Puts, Deletes int64
 	// PageGets is the part of Gets that read pages.
 	PageGets int64
+	// Segments is the part of all requests that name an object with records.
+	Segments int64
 }
 
 // Total returns the number of all requests.
@@ -40,7 +42,10 @@ func (r Requests) Total() int64 { return r.Lists + r.Heads + r.Gets + r.Puts + r
 
 // Since returns the requests that were made after an earlier count.
 func (r Requests) Since(e Requests) Requests {
-	return Requests{r.Lists - e.Lists, r.Heads - e.Heads, r.Gets - e.Gets, r.Puts - e.Puts, r.Deletes - e.Deletes, r.PageGets - e.PageGets}
+	return Requests{
+		r.Lists - e.Lists, r.Heads - e.Heads, r.Gets - e.Gets, r.Puts - e.Puts, r.Deletes - e.Deletes,
+		r.PageGets - e.PageGets, r.Segments - e.Segments,
+	}
 }
 
 // Bucket is an S3 server with the objects of a History, and those that were uploaded to it. It supports only the
@@ -104,6 +109,9 @@ func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // prepare executes a request, and returns the function that writes the response.
 func (b *Bucket) prepare(w http.ResponseWriter, r *http.Request) (respond func()) {
 	name, isObject := strings.CutPrefix(r.URL.Path, "/"+harness.Bucket+"/"+keyPrefix+"/")
+	if strings.HasSuffix(name, harness.SegmentSuffix) {
+		b.count(&b.requests.Segments)
+	}
 	switch {
 	case r.Method == http.MethodGet && r.URL.Query().Has("list-type"):
 		b.count(&b.requests.Lists)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/harness"
@@ -21,14 +22,22 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// A node accepts a small history as its own. It reads, seals, recovers and deletes it.
-func TestNodeRunsOnSyntheticHistory(t *testing.T) {
+// newSmallHistory returns a stopped node with half a day of history, which deletes unused objects within seconds.
+func newSmallHistory(t *testing.T) *Cluster {
+	t.Helper()
 	shape := Busy(2000, 12*time.Hour)
 	shape.Partitions, shape.BytesPerSecond, shape.PageEntries = 8, 1_600_000, 16
 	c := NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{
 		"shards": "2", "object-grace": "1s", "scrub-bytes-per-second": "0",
 	}})
 	c.AddHistory(shape)
+	return c
+}
+
+// A node accepts a small history as its own. It reads, seals, recovers and deletes it.
+func TestNodeRunsOnSyntheticHistory(t *testing.T) {
+	t.Parallel()
+	c := newSmallHistory(t)
 	h, node := c.History, c.Nodes[0]
 	installed, err := c.BackedUp()
 	require.NoError(t, err)
@@ -68,6 +77,39 @@ func TestNodeRunsOnSyntheticHistory(t *testing.T) {
 		return nil
 	})
 	require.Error(t, c.CheckManifest(recovered))
+}
+
+// Sealed history stays in the trash for longer than the grace period, and returns without a request for a segment.
+func TestSealedHistoryIsRestored(t *testing.T) {
+	t.Parallel()
+	c := newSmallHistory(t)
+	c.SetFlag("undelete-window", "1h")
+	c.Start()
+	c.WaitInSync(Timeout)
+	node, before := c.Nodes[0], c.Bucket.Requests()
+	_, err := node.DeleteTopic(t.Context(), &streamhousev1.DeleteTopicRequest{Name: Topic})
+	require.NoError(t, err)
+	harness.Always(t, 5*time.Second, "the janitor spares the history", func(context.Context) error {
+		if n := c.Bucket.DeletedObjects(); n > 0 {
+			return fmt.Errorf("%d objects were deleted", n)
+		}
+		return nil
+	})
+	_, err = node.UndeleteTopic(t.Context(), &streamhousev1.UndeleteTopicRequest{Name: Topic})
+	require.NoError(t, err)
+	require.Zero(t, c.Bucket.Requests().Since(before).Segments)
+
+	for i, slot := range []int64{0, 16, c.History.FirstOpenSlot(), c.History.Slots()} {
+		require.NoError(t, c.CheckRecords(t.Context(), node, int32(i), slot))
+	}
+	require.Positive(t, c.Bucket.Requests().Since(before).Segments, "the bucket must count the reads")
+	harness.Eventually(t, Timeout, "a backup has the whole history again", func(context.Context) error {
+		view, err := c.BackedUp()
+		if err != nil {
+			return err
+		}
+		return c.CheckManifest(view)
+	})
 }
 
 // requireListingMatchesContents returns the number of the history's objects.
