@@ -15,9 +15,9 @@ const latestRelease = "61982bbe"
 
 var baselineBinary = flag.String("baseline", "", "path of a binary that BenchmarkRelease uses instead of the latest release")
 
-// BenchmarkRelease runs the workloads of the Apache Kafka comparison against this version and the latest release, in
-// alternating rounds. The variation from day to day is larger than most regressions, so only a ratio within one run can
-// reveal a regression.
+// BenchmarkRelease runs commits and the workloads of the Apache Kafka comparison against this version and the latest
+// release, in alternating rounds. The variation from day to day is larger than most regressions, so only a ratio within
+// one run can reveal a regression.
 func BenchmarkRelease(b *testing.B) {
 	type side struct {
 		cluster *harness.Cluster
@@ -42,6 +42,10 @@ func BenchmarkRelease(b *testing.B) {
 			comparison{both, "baseline, Go client", goClientWriters(ours.grpc), goClientWriters(theirs.grpc)}
 	}
 
+	b.Run("commit", func(b *testing.B) {
+		ours, theirs, byKafka, _ := pair(b, nil)
+		byKafka.compareCommits(b, ours.kafka, theirs.kafka)
+	})
 	b.Run("consume", func(b *testing.B) {
 		ours, theirs, byKafka, byGRPC := pair(b, map[string]string{"tail-bytes": "2GiB"})
 		for _, writers := range []writerFactory{byKafka.ours, byKafka.theirs} {
