@@ -7,6 +7,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror"
@@ -29,11 +30,29 @@ func changeMirror[Request mirrorChange, Response any](ctx context.Context, a *Mi
 	if err := a.auth.Authorize(auth.WithDryRun(ctx, r.GetDryRun()), access.Alter, access.Cluster); err != nil {
 		return nil, err
 	}
-	res, err := serve(ctx, r)
 	if r.GetDryRun() {
-		return res, err
+		return serve(ctx, r)
 	}
-	return res, a.auth.AuditChange(ctx, err, "%s mirror %.100q with %s", action, r.GetName(), details)
+	change := fmt.Sprintf("%s mirror %.100q with %s", action, r.GetName(), details)
+	if !mayLoseData(r) {
+		res, err := serve(ctx, r)
+		return res, a.auth.AuditChange(ctx, err, "%s", change)
+	}
+	before, _ := a.locator.CurrentView(ctx)
+	res, err := serve(ctx, r)
+	var response any
+	outcome := err
+	if err == nil {
+		response = res
+	} else if lostCopies(before, a.meta.View(), r.GetName()) { // A request has several steps, and a later one has failed.
+		outcome = routing.OutcomeUnknown(err)
+	}
+	d, lost := mirrorLoss(before, r, response)
+	if !lost {
+		return res, a.auth.AuditChange(ctx, err, "%s", change)
+	}
+	_ = a.auth.AuditDestructive(ctx, outcome, d, "%s", change)
+	return res, err
 }
 
 // CreateMirror checks the source, creates a mirror with its topics, and lists what it cannot copy.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -183,8 +184,15 @@ func (a *Queues) checkDeadLetterTopic(ctx context.Context, view *fsm.View, name 
 
 // commitChange commits and audits an operator's change to a queue.
 func (a *Queues) commitChange(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup, format string, args ...any) error {
+	return a.commitDiscarding(ctx, view, c, a.discardedStarts(ctx, view, c), fmt.Sprintf(format, args...))
+}
+
+// commitDiscarding is like commitChange, for a caller that knows the start offsets that the command discards.
+func (a *Queues) commitDiscarding(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup, discarded []queueStart,
+	change string,
+) error {
 	if err := a.auth.CheckAudit(ctx); err != nil {
 		return err
 	}
-	return a.auth.AuditChange(ctx, a.queues.Change(ctx, view, c), format, args...)
+	return a.auditQueueChange(ctx, a.queues.Change(ctx, view, c), view, c, discarded, change)
 }

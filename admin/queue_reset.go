@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -39,30 +38,30 @@ func (a *Queues) ResetQueue(ctx context.Context, r *streamhousev1.ResetQueueRequ
 			res.Partitions = append(res.Partitions, &streamhousev1.QueueReset{Topic: t.Name, Partition: o.Partition, Offset: o.Offset})
 		}
 	}
-	for i, effect := range a.accountForReset(ctx, view, c) {
+	effects := a.accountForReset(ctx, view, c)
+	for i, effect := range effects {
 		res.Partitions[i].PreviousOffset, res.Partitions[i].Skipped = effect.previousOffset, effect.skipped
 	}
 	if r.GetDryRun() {
 		return res, nil
 	}
-	return res, a.commitRestarts(ctx, view, c)
+	return res, a.commitRestarts(ctx, view, c, effects)
 }
 
 // commitReset commits the restarts of a command, and counts the records that they skip.
 func (a *Queues) commitReset(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup) error {
-	a.accountForReset(ctx, view, c)
-	return a.commitRestarts(ctx, view, c)
+	return a.commitRestarts(ctx, view, c, a.accountForReset(ctx, view, c))
 }
 
-func (a *Queues) commitRestarts(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup) error {
-	var targets []string
-	for _, o := range c.GetRestart() {
-		if p, ok := view.Partition(o.GetPartitionId()); ok {
-			t := view.TopicOf(p)
-			targets = append(targets, fmt.Sprintf("%s/%d=%d", t.Name, p.Number, o.GetOffset()))
+func (a *Queues) commitRestarts(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup, effects []resetEffect) error {
+	var previous []queueStart
+	for i, o := range c.GetRestart() {
+		if _, consumed := view.ShareStart(c.GetGroup(), o.GetPartitionId()); consumed {
+			previous = append(previous, queueStart{o.GetPartitionId(), effects[i].previousOffset})
 		}
 	}
-	return a.commitChange(ctx, view, c, "reset queue %q to %s", c.GetGroup(), strings.Join(targets, " "))
+	targets, _ := describeStarts(view, startsOf(c.GetRestart()))
+	return a.commitDiscarding(ctx, view, c, previous, fmt.Sprintf("reset queue %q to %s", c.GetGroup(), targets))
 }
 
 // topicsToReset validates a request and returns its topics, if the caller may read all of them.

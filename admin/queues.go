@@ -45,8 +45,7 @@ func (a *Queues) deleteQueue(ctx context.Context, name string, unset func(config
 			return nil
 		}
 		configs := slices.DeleteFunc(slices.Sorted(maps.Keys(view.GroupConfig(name))), func(key string) bool { return !unset(key) })
-		err := a.queues.Change(ctx, view, &metav1.ChangeShareGroup{Group: name, Delete: true, UnsetConfig: configs})
-		return a.auth.AuditChange(ctx, err, "delete queue %q", name)
+		return a.commitChange(ctx, view, &metav1.ChangeShareGroup{Group: name, Delete: true, UnsetConfig: configs}, "delete queue %q", name)
 	})
 }
 

@@ -2,7 +2,6 @@ package auth
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -62,55 +61,8 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 		return err
 	}
 	_, err = m.a.cfg.Metadata.Propose(ctx, fsm.NewCommand(c))
-	for _, line := range describeChange(c) {
-		m.a.auditChange(ctx, s, err, line)
-	}
+	m.a.auditAccessChange(ctx, s, err, c)
 	return err
-}
-
-// describeChange returns one audit message for each part of a change. The messages contain no secrets.
-func describeChange(c *metav1.ChangeAccess) (lines []string) {
-	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
-	for _, u := range c.GetPutUsers() {
-		if u.GetCreatedMs() != 0 {
-			add("create user %s", u.GetName())
-		}
-		if u.Admin != nil {
-			add("set admin=%t for user %s", u.GetAdmin(), u.GetName())
-		}
-		if u.Disabled != nil {
-			add("set disabled=%t for user %s", u.GetDisabled(), u.GetName())
-		}
-	}
-	for _, name := range c.GetDeleteUsers() {
-		add("delete user %s", name)
-	}
-	for _, keys := range c.GetSetScram() {
-		verb := "set"
-		if len(keys.GetSalt()) == 0 {
-			verb = "delete"
-		}
-		add("%s the %s password of user %s", verb, keys.GetMechanism(), keys.GetUser())
-	}
-	for _, id := range c.GetDeleteTokens() {
-		add("delete token %s", id)
-	}
-	for _, t := range c.GetAddTokens() {
-		add("create token %s of user %s", t.GetId(), t.GetUser())
-	}
-	for _, acl := range access.ACLsFromProto(c.GetRemoveAcls()) {
-		add("remove ACL %s", acl)
-	}
-	for _, acl := range access.ACLsFromProto(c.GetAddAcls()) {
-		add("add ACL %s", acl)
-	}
-	for _, q := range c.GetSetQuotas() {
-		add("set quota %s=%.10g for user %q", q.GetKind(), q.GetPerSecond(), q.GetUser())
-	}
-	if c.GetMode() != "" {
-		add("set mode %s", c.GetMode())
-	}
-	return lines
 }
 
 // Whoami returns the security mode and the caller's identity. Invalid credentials are an error in every mode, so that

@@ -34,6 +34,8 @@ type Destructive struct {
 	// Resource is the topic, group or subject that changes, or else access.Cluster. Only callers that may describe it
 	// see the event.
 	Resource access.Resource
+	// Queue is set if Resource is a queue. Clients take the group of an event for a consumer group, so it stays empty.
+	Queue bool
 	// Topics lists the other topics that the change or Previous names. It may have duplicates. Only callers that may
 	// describe all of them see the event.
 	Topics []string
@@ -87,7 +89,7 @@ func (d Destructive) event(l changeLine, nodeID string) events.Event {
 	if e.Kind == "" {
 		e.Kind = events.KindChange
 	}
-	if d.Resource.Type == access.Groups {
+	if d.Resource.Type == access.Groups && !d.Queue {
 		e.Group = d.Resource.Name
 	}
 	verb := "made a change"

@@ -2,8 +2,11 @@ package registry
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
@@ -16,6 +19,7 @@ func (r *Registry) DeleteSubject(ctx context.Context, name Subject, permanent bo
 		return nil, err
 	}
 	var numbers []int32
+	var deleted []Version
 	_, err = r.change(ctx, subject, func(state *schemas.State) (*metav1.ChangeSchemas, error) {
 		switch live, all := state.CountVersions(subject); {
 		case all == 0:
@@ -26,9 +30,10 @@ func (r *Registry) DeleteSubject(ctx context.Context, name Subject, permanent bo
 			return nil, CodeSubjectNotSoftDeleted.Errorf("subject %q must be soft-deleted before it is deleted permanently", subject)
 		}
 		numbers = versionNumbers(state, subject, Filter{Deleted: permanent})
+		deleted = selectVersions(state, subject, Filter{Deleted: permanent})
 		return deleteCommand(&metav1.DeleteSchemaVersions{Versions: numbers, Permanent: permanent, RemoveSettings: permanent}), checkWritable(state, subject)
 	})
-	return numbers, r.auth.AuditChange(ctx, err, "delete subject %q with permanent=%t", subject, permanent)
+	return numbers, r.auth.AuditDestructive(ctx, err, deletion(subject, deleted), "delete subject %q with permanent=%t", subject, permanent)
 }
 
 // DeleteVersion deletes one version, or the Latest, and returns its number.
@@ -37,6 +42,7 @@ func (r *Registry) DeleteVersion(ctx context.Context, name Subject, number int32
 	if err != nil {
 		return 0, err
 	}
+	var deleted []Version
 	_, err = r.change(ctx, subject, func(state *schemas.State) (*metav1.ChangeSchemas, error) {
 		v, err := findVersion(state, subject, number, permanent || number != Latest)
 		switch {
@@ -48,10 +54,20 @@ func (r *Registry) DeleteVersion(ctx context.Context, name Subject, number int32
 			return nil, CodeVersionNotSoftDeleted.Errorf("version %d of subject %q must be soft-deleted before it is deleted permanently", v.Number, subject)
 		}
 		// After a conflict, Latest must not move on: the first attempt may have succeeded.
-		number = v.Number
+		number, deleted = v.Number, []Version{v}
 		return deleteCommand(&metav1.DeleteSchemaVersions{Versions: []int32{number}, Permanent: permanent}), checkWritable(state, subject)
 	})
-	return number, r.auth.AuditChange(ctx, err, "delete version %d of subject %q with permanent=%t", number, subject, permanent)
+	return number, r.auth.AuditDestructive(ctx, err, deletion(subject, deleted),
+		"delete version %d of subject %q with permanent=%t", number, subject, permanent)
+}
+
+// deletion describes the deletion of versions for the audit log.
+func deletion(subject Subject, versions []Version) auth.Destructive {
+	parts := make([]string, len(versions))
+	for i, v := range versions {
+		parts[i] = fmt.Sprintf("version %d with ID %d", v.Number, v.ID)
+	}
+	return auth.Destructive{Resource: resourceOf(subject), Previous: strings.Join(parts, ", ")}
 }
 
 func deleteCommand(d *metav1.DeleteSchemaVersions) *metav1.ChangeSchemas {
