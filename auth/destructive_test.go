@@ -195,3 +195,32 @@ func TestEventsNeedPermissionsOnAllTheirResources(t *testing.T) {
 	require.True(t, f.MayDescribe(f.kafkaClient(""), topicT.resources()))
 	require.False(t, f.MayDescribe(f.kafkaClient(""), Destructive{security: true}.resources()), "users are protected in every mode")
 }
+
+func TestRemovalsOfUsersAndACLsHaveEventsWithoutSecrets(t *testing.T) {
+	f := newEventFixture(t, access.Off)
+	m, acl := f.Admin(), access.ACL{User: "alice", Type: access.Topics, Name: "t", Operation: access.Write}
+	require.NoError(t, m.SetPassword(f.root(), "alice", "correct horse"))
+	require.NoError(t, m.SetQuotas(f.root(), []access.Quota{{User: "alice", Kind: access.ProduceBytes, PerSecond: 5000}}))
+	secret, _, err := m.CreateToken(f.root(), "alice", "ci", 0)
+	require.NoError(t, err)
+	_, err = m.ChangeACLs(f.root(), []access.ACL{acl}, []access.ACL{acl})
+	require.NoError(t, err)
+	require.Empty(t, f.cfg.Events.Events())
+	f.log.Reset()
+
+	require.NoError(t, m.DeleteToken(f.root(), secret))
+	require.Contains(t, f.lastEvent().Message, `Previously: user alice, label "ci".`)
+	for range 2 {
+		_, err = m.ChangeACLs(f.root(), []access.ACL{acl}, nil)
+		require.NoError(t, err)
+	}
+	require.Regexp(t, `User root made a change: remove ACL .*alice`, f.lastEvent().Message)
+	require.NoError(t, m.DeleteUser(f.root(), "alice"))
+	require.Regexp(t, `delete user alice. Previously: admin=false, disabled=false, passwords \[SCRAM.*, tokens 0, quotas .*=5000`,
+		f.lastEvent().Message)
+	require.Equal(t, 3, f.lines())
+	require.Len(t, f.cfg.Events.Events(), 3)
+	for _, s := range []string{secret, "horse"} {
+		require.NotContains(t, fmt.Sprint(f.log.String(), f.cfg.Events.Events()), s)
+	}
+}

@@ -35,15 +35,17 @@ func (a *app) clusterEvents() *cobra.Command {
 	)
 	cmd := c.withFlags(&cobra.Command{
 		Use:   "events",
-		Short: "Show recent elections, node failures, rebalances and repairs",
+		Short: "Show recent elections, node failures, repairs and deletions",
 		Long: `Show what happened in the cluster recently, oldest first: elections, nodes that stopped or
 returned, rebalances of consumer groups, repairs, problems with disks or the object store,
 transactions that timed out or that an operator aborted, and records that queues dropped.
+Deletions, resets and trims name their caller and the previous value.
 
 Each node keeps the events that it has seen in memory, and the command combines them. A node
 that restarts forgets its events, but the other nodes still know what they have seen.`,
 		Example: `  streamhouse cluster events
-  streamhouse cluster events --limit 1000 -o json | jq '.events[] | select(.severity != "info")'`,
+  streamhouse cluster events --limit 1000 -o json | jq '.events[] | select(.severity != "info")'
+  streamhouse cluster events --limit 1000 -o json | jq -r '.events[] | select(.kind == "change") | .message'`,
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 || limit > 1000 {
