@@ -237,6 +237,7 @@ func (r *topicRequest) parseConfig(input map[string]string) (config map[string]s
 // AlterTopics changes topics. Each result holds the topic as it was before the change.
 func (a *Topics) AlterTopics(ctx context.Context, changes []TopicChange, options TopicOptions) []locate.TopicResult {
 	r := a.newTopicRequest(len(changes), options)
+	r.Latest = !options.ValidateOnly // Only the latest configs show whether a change is destructive.
 	orderErrs := a.checkKeyOrder(ctx, r.TopicFinder, changes)
 	for i, c := range changes {
 		r.results[i].Topic, r.results[i].Err = r.alter(ctx, i, c, orderErrs[c.Name])
@@ -278,12 +279,10 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 		Name: c.Name, Partitions: uint32(c.Partitions), SetConfig: config, UnsetConfig: c.Unset,
 		ConfigChecksum: c.BasedOn, EnableCompaction: c.EnableCompaction,
 	})
-	auditSuffix := ""
 	if c.EnableCompaction {
 		if err := r.checkEnableCompaction(t, config, c.Unset); err != nil {
 			return nil, err
 		}
-		auditSuffix = ", enable compaction"
 	}
 	if r.ValidateOnly { // Otherwise, Apply checks the protection.
 		alterable := func(v *fsm.View, t *fsm.Topic) error { return v.CheckAlterable(t, command.GetAlterTopic()) }
@@ -292,7 +291,7 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 		}
 	}
 	err = r.add(ctx, i, int(c.Partitions)-t.NumPartitions(), command, func(err error) error {
-		return r.a.auth.AuditChange(ctx, err, "alter topic %s: partitions %d, set %v, unset %v%s", c.Name, c.Partitions, config, c.Unset, auditSuffix)
+		return r.a.auditAlteration(ctx, err, t, command.GetAlterTopic())
 	})
 	if err != nil {
 		return nil, err

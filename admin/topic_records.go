@@ -96,7 +96,7 @@ func (a *Topics) applyTrim(ctx context.Context, t trim, uploadTimeout time.Durat
 	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.TrimPartition{
 		PartitionId: p.ID, LogStartOffset: before, TimeMs: time.Now().UnixMilli(), Requested: true,
 	}))
-	err = a.auth.AuditChange(ctx, err, "delete the records of topic %s, partition %d, below offset %d", t.ref.Topic.Name, p.Number, before)
+	err = a.auditTrim(ctx, err, t.ref, p.LogStart, before)
 	if err != nil {
 		return 0, err
 	}
