@@ -91,6 +91,7 @@ func TestUncleanElectionStopsTheTopicsThatLostRecords(t *testing.T) {
 	}
 
 	c.run("mirror", "reset", "old", "--topics", "shorter|rewritten", "--yes")
+	require.Regexp(t, `reset mirror "old".* Previously: rewritten had the state diverged`, c.run("cluster", "events"))
 	c.side = connect(t, c.addrs)
 	for topic := range copied {
 		c.requireStillCopied(src, topic)
@@ -118,6 +119,7 @@ func TestGapStopsATopicUntilItIsSkipped(t *testing.T) {
 	c.awaitCopied("old", src, topic)
 	require.Equal(t, slices.Concat(copied, src.formatted(topic)), c.formatted(topic))
 	require.Contains(t, c.run("cluster", "events"), "Mirror old stopped copying 1 topic with the fault gap.")
+	require.Regexp(t, `skip=true.* Previously: overtaken had the state gap and the end offsets \[10\]`, c.run("cluster", "events"))
 }
 
 func TestCompactedTopicThatLagsBecomesStale(t *testing.T) {
