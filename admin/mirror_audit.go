@@ -27,8 +27,8 @@ func mayLoseData(r mirrorChange) bool {
 	}
 }
 
-// mirrorLoss describes a request for which mayLoseData is true, and reports whether it had such an effect. before is the
-// view from before the request. res is its response, or nil if it failed, in which case any copy may be affected.
+// mirrorLoss describes a request for which mayLoseData is true, and reports whether it had such an effect. before is
+// the view from before the request. res is its response, or nil after a failure, which may affect any copy.
 func mirrorLoss(before *fsm.View, r mirrorChange, res any) (d auth.Destructive, lost bool) {
 	m, exists := before.Mirror(r.GetName())
 	if !exists {

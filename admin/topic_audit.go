@@ -24,8 +24,8 @@ func topicDeletion(view *fsm.View, t *fsm.Topic) auth.Destructive {
 	}
 }
 
-// auditAlteration audits a change of topic t. It is destructive if the topic then drops records that it would have kept,
-// or loses its protection.
+// auditAlteration audits a change of topic t. It is destructive if the topic then drops records that it would have
+// kept, or loses its protection.
 func (a *Topics) auditAlteration(ctx context.Context, err error, t *fsm.Topic, c *metav1.AlterTopic) error {
 	change := fmt.Sprintf("alter topic %s: partitions %d, set %v, unset %v", t.Name, c.GetPartitions(), c.GetSetConfig(), c.GetUnsetConfig())
 	if c.GetEnableCompaction() {

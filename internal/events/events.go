@@ -149,8 +149,8 @@ func (l *Log) Record(e Event) {
 	l.lists[c] = append(list, e)
 }
 
-// continueSeries makes e the summary of its series, if the list has a recent event of it, and removes the summary that e
-// replaces.
+// continueSeries makes e the summary of its series, if the list has a recent event of it, and removes the summary
+// that e replaces.
 func continueSeries(list []Event, e *Event) []Event {
 	if e.Series == "" {
 		return list

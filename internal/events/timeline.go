@@ -54,8 +54,8 @@ func Timeline(logs map[string][]Event) []Event {
 	return out
 }
 
-// Newest returns at most limit events from the start of a timeline. Some applications trim constantly, so trims displace
-// older events only up to a quarter of the limit.
+// Newest returns at most limit events from the start of a timeline. Some applications trim constantly, so trims
+// displace older events only up to a quarter of the limit.
 func Newest(timeline []Event, limit int) []Event {
 	others := 0
 	for i := range timeline {
