@@ -14,7 +14,7 @@ const (
 	seriesBurst = 3
 	// maxSeries limits the series that are tracked. The changes of further ones have their own lines.
 	maxSeries = 10_000
-	// maxSummaryBytes limits the change and the previous value of a summary.
+	// maxSummaryBytes limits the name of the resource, the change and the previous value of a summary.
 	maxSummaryBytes = 512
 )
 
@@ -47,7 +47,7 @@ func (c *changeSeries) absorb(l changeLine, d Destructive) bool {
 	key := seriesKey{l.actor, d.Resource, d.Series, l.unknown}
 	s := c.all[key]
 	switch {
-	case s == nil && len(c.all) < maxSeries:
+	case s == nil && len(c.all) < maxSeries && len(d.Resource.Name) <= maxSummaryBytes:
 		if c.all == nil {
 			c.all = make(map[seriesKey]*series)
 		}

@@ -156,6 +156,8 @@ func TestFloodOfTrimsIsBoundedAndEvictsNoDeletion(t *testing.T) {
 	f := newEventFixture(t, access.Off)
 	ctx := f.root()
 	require.NoError(t, f.AuditDestructive(ctx, nil, topicT, "delete topic t"))
+	f.trim(ctx, strings.Repeat("x", maxSummaryBytes+1), 0)
+	require.Empty(t, f.audit.series.all)
 	for i := range maxSeries + 10 {
 		f.trim(ctx, fmt.Sprint("topic", i), 0)
 	}
@@ -163,7 +165,7 @@ func TestFloodOfTrimsIsBoundedAndEvictsNoDeletion(t *testing.T) {
 		require.NoError(t, f.AuditDestructive(ctx, nil, Destructive{Resource: access.Group(strconv.Itoa(i))}, "delete a group"))
 	}
 	require.Len(t, f.audit.series.all, maxSeries)
-	require.Equal(t, 1+maxSeries+10+1000, f.lines(), "no change is omitted")
+	require.Equal(t, 2+maxSeries+10+1000, f.lines(), "no change is omitted")
 	require.Contains(t, f.cfg.Events.Events()[0].Message, "delete topic t")
 }
 
