@@ -22,7 +22,7 @@ import (
 )
 
 // moveRecheckDelay is how long a restore waits before it checks again whether the topic's partitions have finished moving.
-const moveRecheckDelay = 50 * time.Millisecond
+const moveRecheckDelay = 100 * time.Millisecond
 
 // UndeleteTopic restores a topic from the trash. It takes two steps: the shards forget the topic's producers, and one metadata
 // command then returns its name. The first step changes nothing that a client can observe, so a failed request can be repeated.
@@ -95,23 +95,37 @@ func (a *Topics) planRestore(ctx context.Context, view *fsm.View, r *streamhouse
 func (a *Topics) forgetProducers(ctx context.Context, plan *restorePlan) (map[uint32]uint64, error) {
 	ctx, cancel := withHalfTheTime(ctx)
 	defer cancel()
-	for view, pending := plan.view, plan.trashed.PartitionIDs; ; {
-		terms, err := a.forgetOnShards(ctx, view.RestoreShards(plan.restored), locate.GroupIDsByShard(view, pending))
+	for view, pending := plan.view, plan.trashed.PartitionIDs; ; view = a.meta.View() {
+		resting := slices.DeleteFunc(slices.Clone(pending), func(id uint64) bool { _, moving := view.MoveOfPartition(id); return moving })
+		shards := view.RestoreShards(plan.restored)
+		terms, err := a.forgetOnShards(ctx, shards, locate.GroupIDsByShard(view, resting))
 		if err == nil {
 			err = a.meta.Barrier(ctx)
 		}
-		if err != nil {
-			return nil, err
+		if latest := a.meta.View(); err == nil {
+			pending = movedOrMoving(view, latest, pending)
+			if len(pending) == 0 && slices.Equal(shards, latest.RestoreShards(plan.restored)) {
+				return terms, nil
+			}
 		}
-		latest := a.meta.View()
-		pending = movedOrMoving(view, latest, pending)
-		if len(pending) == 0 && slices.Equal(view.RestoreShards(plan.restored), latest.RestoreShards(plan.restored)) {
-			return terms, nil
-		}
-		if view, err = a.awaitMoves(ctx, plan.trashed, pending); err != nil {
-			return nil, err
+		if err != nil && !locate.IsMoved(err) || pause.For(ctx, moveRecheckDelay) != nil {
+			return nil, whyNotReady(view, pending, err)
 		}
 	}
+}
+
+// whyNotReady returns the error of a restore whose partitions are not ready. err is the result of the last attempt.
+func whyNotReady(view *fsm.View, pending []uint64, err error) error {
+	for _, id := range pending {
+		if mv, moving := view.MoveOfPartition(id); moving {
+			return reason.New(reason.NoLeader, "the topic cannot be restored until move %d from shard %d to shard %d has finished or is canceled",
+				mv.ID, mv.From, mv.To)
+		}
+	}
+	if err == nil || locate.IsMoved(err) {
+		return reason.New(reason.NoLeader, "the topic cannot be restored yet, because its partitions are moving between shards")
+	}
+	return err
 }
 
 // withHalfTheTime leaves time for a response that says what a step was waiting for.
@@ -145,26 +159,12 @@ func (a *Topics) forgetOnShards(ctx context.Context, shards []uint32, ids map[ui
 func movedOrMoving(before, after *fsm.View, ids []uint64) (moved []uint64) {
 	for p := range locate.PartitionsOf(after, ids) {
 		old, _ := before.Partition(p.ID)
-		if _, moving := after.MoveOfPartition(p.ID); moving || locate.HasMoved(old, p) {
+		_, wasMoving := before.MoveOfPartition(p.ID)
+		if _, moving := after.MoveOfPartition(p.ID); wasMoving || moving || locate.HasMoved(old, p) {
 			moved = append(moved, p.ID)
 		}
 	}
 	return moved
-}
-
-// awaitMoves returns a view in which at least one of the partitions is not moving, or the latest view if there are none.
-func (a *Topics) awaitMoves(ctx context.Context, t *fsm.Topic, ids []uint64) (*fsm.View, error) {
-	for {
-		view := a.meta.View()
-		if len(ids) == 0 || len(movedOrMoving(view, view, ids)) < len(ids) {
-			return view, nil
-		}
-		if pause.For(ctx, moveRecheckDelay) != nil {
-			mv, _ := view.MoveOfPartition(ids[0])
-			return nil, reason.New(reason.NoLeader, "topic %s cannot be restored until move %d from shard %d to shard %d has finished or is canceled",
-				t.Name, mv.ID, mv.From, mv.To)
-		}
-	}
 }
 
 // auditRestore traces a restore, and the deletion that it includes. It returns err.

@@ -24,6 +24,9 @@ func (s *Shard) ForgetProducers(ctx context.Context, partitionIDs []uint64) (ter
 		p, ok := view.Partition(id)
 		return !ok || !view.InTrash(p)
 	})
+	if slices.ContainsFunc(trashed, func(id uint64) bool { return !s.Holds(id) }) {
+		return 0, ErrMoved // The producers would arrive with the partition, after the entry.
+	}
 	for ids := range slices.Chunk(trashed, maxDroppedPartitions) {
 		if _, err := s.propose(ctx, encodePartitionIDs(kindForget, s.nowMs(), ids)); err != nil {
 			return 0, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -102,6 +103,17 @@ func (m *Metadata) DeleteTopic(t *testing.T, name string) *fsm.Topic {
 	topic, ok := m.State.View().Topic(name)
 	require.True(t, ok)
 	m.MustApply(t, fsm.NewCommand(&metav1.DeleteTopic{Name: name, Uuid: topic.UUID[:], TimeMs: 2}))
+	return topic
+}
+
+// TrashTopic moves a topic to the trash for an hour, and returns it as it was.
+func (m *Metadata) TrashTopic(t *testing.T, name string) *fsm.Topic {
+	t.Helper()
+	topic, ok := m.latest().Topic(name)
+	require.True(t, ok)
+	c := topic.DeleteCommand(time.Now().UnixMilli())
+	c.ExpiresMs = c.GetTimeMs() + time.Hour.Milliseconds()
+	m.MustApply(t, fsm.NewCommand(c))
 	return topic
 }
 

@@ -209,7 +209,7 @@ func (rd *Reader) awaitRecord(ctx context.Context, local routing.Replica, p *fsm
 			return ends, errLagging
 		}
 		pollTimeout := min(time.Until(until), pollRecheckInterval)
-		if pollTimeout <= 0 || rd.polls.Ended() {
+		if pollTimeout <= 0 || rd.stopsWaiting(p) {
 			return ends, nil
 		}
 		if leader, ok := local.Leader(); ok && fsm.NodeOf(leader) != rd.cfg.NodeID {
@@ -220,6 +220,11 @@ func (rd *Reader) awaitRecord(ctx context.Context, local routing.Replica, p *fsm
 			return ends, err
 		}
 	}
+}
+
+// stopsWaiting reports whether a long poll should end early, because this node is shutting down or no record can arrive.
+func (rd *Reader) stopsWaiting(p *fsm.Partition) bool {
+	return rd.polls.Ended() || rd.meta.View().PartitionClosed(p.ID)
 }
 
 // readRemote reads without the local replica. It reads uploaded records from the object store and newer ones from the
@@ -263,7 +268,7 @@ func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery,
 			return ReadResult{}, OutOfRange(q.offset, p.LogStart, q.end(p, f.Bounds))
 		case len(f.Batches) > 0:
 			return rd.completeFetch(ctx, p, q, f)
-		case time.Until(until) <= 0 || rd.polls.Ended():
+		case time.Until(until) <= 0 || rd.stopsWaiting(p):
 			return q.result(nil, f.Bounds), nil
 		}
 		// A leader that is shutting down responds without waiting, so pause to avoid a busy loop.

@@ -114,7 +114,7 @@ func TestOneDeletedRecordIsPurgedByTheDeadline(t *testing.T) {
 		"inside a batch": func(f *fixture, id uint64) { f.trim(id, 1) },
 		"whole segment":  func(f *fixture, id uint64) { f.trim(id, 2) },
 		"deleted topic": func(f *fixture, id uint64) {
-			f.propose(fsm.NewCommand(&metav1.DeleteTopic{Name: "people", Uuid: f.partition(id).TopicUUID[:], TimeMs: time.Now().UnixMilli()}))
+			f.propose(fsm.NewCommand(&metav1.DeleteTopic{Name: "people", Uuid: f.meta.View().TopicOf(f.partition(id)).UUID[:], TimeMs: time.Now().UnixMilli()}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,0 +1,200 @@
+package admin
+
+import (
+	"context"
+	"encoding/hex"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// newTrashFixture returns a fixture whose topic t is in the trash. It has three records of producer 7 in each of two shards.
+func newTrashFixture(t *testing.T) (*fixture, *fsm.Topic) {
+	t.Helper()
+	f := newFixture(t)
+	f.Meta.FinishUpgrade(t)
+	f.cfg.UndeleteWindow = time.Hour
+	topic := f.createT(t, 2)
+	for _, id := range topic.PartitionIDs {
+		f.StoreBatch(t, id, brokertest.RawBatch(t, record.BuilderConfig{ProducerID: 7}, "a", "b", "c"))
+	}
+	coordinator := f.Shards[f.Coordinator(t, "billing")].GroupCoordinator()
+	require.NoError(t, coordinator.CommitOffsets(t.Context(), "billing", group.Committer{}, []group.Offset{{PartitionID: topic.PartitionIDs[0]}}))
+	require.NotZero(t, f.deleteT(t).GetExpiresMs())
+	return f, topic
+}
+
+func (f *fixture) createT(t *testing.T, partitions int32) *fsm.Topic {
+	t.Helper()
+	topic, err := f.CreateOneTopic(t.Context(), NewTopic{Name: "t", Partitions: partitions})
+	require.NoError(t, err)
+	return topic
+}
+
+func (f *fixture) deleteT(t *testing.T) *streamhousev1.DeleteTopicResponse {
+	t.Helper()
+	res, err := f.DeleteTopic(t.Context(), &streamhousev1.DeleteTopicRequest{Name: "t"})
+	require.NoError(t, err)
+	return res
+}
+
+func idOf(t *fsm.Topic) string { return hex.EncodeToString(t.UUID[:4]) }
+
+func TestRestoreReturnsTheTopicAndForgetsItsProducers(t *testing.T) {
+	f, topic := newTrashFixture(t)
+	list, err := f.ListDeletedTopics(t.Context(), &streamhousev1.ListDeletedTopicsRequest{})
+	require.NoError(t, err)
+	require.Len(t, list.GetTopics(), 1)
+	require.Positive(t, list.GetTopics()[0].GetSizeBytes(), "the size includes the records that wait for their upload")
+	require.Equal(t, time.Hour.Milliseconds(), list.GetTopics()[0].GetExpiresMs()-list.GetTopics()[0].GetDeletedMs())
+
+	for _, validateOnly := range []bool{true, false} {
+		res, err := f.UndeleteTopic(t.Context(), &streamhousev1.UndeleteTopicRequest{Name: "t", NewName: "u", ValidateOnly: validateOnly})
+		require.NoError(t, err)
+		require.Equal(t, []string{"billing"}, res.GetGroups())
+		_, restored := f.Meta.View().Topic("u")
+		require.Equal(t, !validateOnly, restored)
+		for p := range f.Meta.View().PartitionsOf(topic) {
+			require.Equal(t, validateOnly, f.Shards[p.Shard].HasProducer(p.ID, 7))
+			require.Len(t, f.Shards[p.Shard].Batches(t, p.ID), 1)
+		}
+	}
+}
+
+func TestRestoreRejectsBadInput(t *testing.T) {
+	f, first := newTrashFixture(t)
+	second := f.createT(t, 1)
+	f.deleteT(t)
+	f.createT(t, 1)
+	type request = streamhousev1.UndeleteTopicRequest
+	for _, tc := range []struct {
+		r       *request
+		reason  reason.Reason
+		message string
+	}{
+		{&request{Name: "nope"}, reason.TopicNotFound, "stays there for 1h"},
+		{&request{}, reason.InvalidField, "name"},
+		{&request{Name: "t"}, reason.InvalidField, idOf(second)},
+		{&request{Name: "t", Id: "xyz!"}, reason.InvalidField, "hexadecimal"},
+		{&request{Name: "t", Id: strings.Repeat("0", 32)}, reason.TopicNotFound, idOf(first)},
+		{&request{Name: "t", Id: " " + strings.ToUpper(idOf(first))}, reason.TopicExists, "--as"},
+		{&request{Name: "t", Id: idOf(first), NewName: ".."}, reason.InvalidField, "not a valid topic name"},
+		{&request{Name: "t", Id: idOf(first), NewName: "u", SetConfig: map[string]string{"retention.ms": "x"}}, reason.InvalidField, "retention.ms"},
+	} {
+		_, err := f.UndeleteTopic(t.Context(), tc.r)
+		brokertest.RequireReason(t, tc.reason, err)
+		require.ErrorContains(t, err, tc.message)
+	}
+	require.Equal(t, 2, f.Meta.View().NumTrashedTopics())
+}
+
+func TestReplacementWaitsForTheMembersToStop(t *testing.T) {
+	f, topic := newTrashFixture(t)
+	successor := f.createT(t, 1)
+	f.Store(t, successor.PartitionIDs[0], "x", "y")
+	_, err := f.broker.Heartbeat(t.Context(), &broker.Heartbeat{Group: "g", Member: group.Spec{MemberID: "m", Topics: []string{"t"}}, Sequence: 1})
+	require.NoError(t, err)
+	r := &streamhousev1.UndeleteTopicRequest{Name: "t", Replace: true}
+	_, err = f.UndeleteTopic(t.Context(), r)
+	brokertest.RequireReason(t, reason.GroupNotEmpty, err)
+	require.ErrorContains(t, err, "members of: g")
+
+	_, err = f.broker.RunGroupCommand(t.Context(), group.Command{Group: "g", Leave: &group.Leave{MemberID: "m"}})
+	require.NoError(t, err)
+	res, err := f.UndeleteTopic(t.Context(), r)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, res.GetReplaced().GetOffsets())
+	live, _ := f.Meta.View().Topic("t")
+	require.Equal(t, topic.UUID, live.UUID)
+	require.Equal(t, successor.UUID, trashedTopics(f.Meta.View(), "t")[0].UUID)
+}
+
+func TestPreviewNamesWhatTheRestoredTopicWouldLose(t *testing.T) {
+	f, topic := newTrashFixture(t)
+	f.UploadAs(t, "c1/0/"+ulid.MustNew(1000, nil).String()+".seg", topic.PartitionIDs[0], 3)
+	res, err := f.UndeleteTopic(t.Context(), &streamhousev1.UndeleteTopicRequest{
+		Name: "t", NewName: "u", ValidateOnly: true, SetConfig: map[string]string{fsm.ConfigRetentionMs: "1", fsm.ConfigValueValidation: "true"},
+	})
+	require.NoError(t, err)
+	require.EqualValues(t, 3, res.GetExpiringOffsets())
+	require.Equal(t, []string{"u-value"}, res.GetMissingSubjects())
+}
+
+func TestRestoreNamesWhatItWaitsFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, topic := newTrashFixture(t)
+		restore := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			return errorOf(f.UndeleteTopic(ctx, &streamhousev1.UndeleteTopicRequest{Name: "t"}))
+		}
+		f.Shards[1].Set(func() { f.Shards[1].LeaderID = "" })
+		err := restore()
+		brokertest.RequireReason(t, reason.NoLeader, err)
+		require.ErrorContains(t, err, "shard 1")
+		f.Shards[1].Set(func() { f.Shards[1].LeaderID = "n2/r" })
+
+		finish := f.Fence(t, topic.PartitionIDs[0])
+		require.ErrorContains(t, restore(), "until move 1")
+		finish()
+		require.NoError(t, restore())
+	})
+}
+
+// Neither the source of a move, which has already sent the producers, nor a destination that has yet to adopt them can forget them.
+func TestRestoreForgetsProducersThatHaveMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, topic := newTrashFixture(t)
+		commit, arrive := f.FenceInSteps(t, topic.PartitionIDs[0])
+		done := make(chan error)
+		go func() { done <- errorOf(f.UndeleteTopic(t.Context(), &streamhousev1.UndeleteTopicRequest{Name: "t"})) }()
+		for _, step := range []func(){commit, arrive} {
+			<-time.After(time.Second)
+			step()
+		}
+		require.NoError(t, <-done)
+		p, _ := f.Meta.View().Partition(topic.PartitionIDs[0])
+		require.False(t, f.Shards[p.Shard].HasProducer(p.ID, 7))
+	})
+}
+
+func TestPermanentDeletionChoosesItsTopic(t *testing.T) {
+	f, trashed := newTrashFixture(t)
+	destroy := func(id string) error {
+		return errorOf(f.DeleteTopicPermanently(t.Context(), &streamhousev1.DeleteTopicPermanentlyRequest{Name: "t", Id: id}))
+	}
+	require.ErrorContains(t, destroy(""), "choose it with --id: "+idOf(trashed))
+	live := f.createT(t, 1)
+	require.NoError(t, destroy(""))
+	require.True(t, f.Meta.View().PartitionDeleted(live.PartitionIDs[0]))
+
+	f.createT(t, 1)
+	require.NoError(t, destroy(idOf(trashed)))
+	require.Zero(t, f.Meta.View().NumTrashedTopics())
+	_, exists := f.Meta.View().Topic("t")
+	require.True(t, exists)
+}
+
+func TestDeletionWithoutAWindowIsPermanent(t *testing.T) {
+	for window, level := range map[time.Duration]uint32{0: fsm.FeatureLevelUndelete, time.Hour: fsm.FeatureLevelUndelete - 1} {
+		f := newFixture(t)
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.SetFeatureLevel{Level: level}))
+		f.cfg.UndeleteWindow = window
+		topic := f.createT(t, 1)
+		require.Zero(t, f.deleteT(t).GetExpiresMs())
+		require.True(t, f.Meta.View().PartitionDeleted(topic.PartitionIDs[0]))
+	}
+}
