@@ -102,7 +102,10 @@ func (w *workload) expectations() []expectation {
 	onAllNodes := func(metric, condition string) expectation {
 		return expectation{metric, fmt.Sprintf("count(%s %s)", metric, condition), nodes}
 	}
-	var segments float64
+	trash, err := w.leader.ListDeletedTopics(callContext(w.t), &streamhousev1.ListDeletedTopicsRequest{Name: "short-lived"})
+	require.NoError(w.t, err)
+	require.Len(w.t, trash.GetTopics(), 1)
+	segments := 1.0 // The deleted topic keeps its segment while it is in the trash.
 	sizes := make(map[string]float64) // The workload ends with everything uploaded.
 	for _, topic := range []string{"orders", "archive"} {
 		for _, p := range w.c.Topic(topic).GetPartitions() {
@@ -187,6 +190,10 @@ func (w *workload) expectations() []expectation {
 			onAllNodes("streamhouse_connection_limit_reached", `{limit="max_connections"} == 0`),
 			onAllNodes("streamhouse_connection_limit_reached", `{limit="open_files"} == 0`),
 			onAllNodes("streamhouse_topics_total", "== 2"),
+			onAllNodes("streamhouse_trash_topics", "== 1"),
+			onAllNodes("streamhouse_trash_partitions", "== 3"),
+			onAllNodes("streamhouse_trash_bytes", fmt.Sprintf("== %d > 0", trash.GetTopics()[0].GetSizeBytes())),
+			onAllNodes("streamhouse_trash_overdue_seconds", "== 0"),
 			onAllNodes("streamhouse_partitions_total", `{topic="orders"} == 2`),
 			onAllNodes("streamhouse_partitions_total", `{topic="archive"} == 1`),
 			{"streamhouse_partitions_total", "count(streamhouse_partitions_total)", 2 * nodes},

@@ -13,6 +13,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
 )
 
@@ -152,6 +153,9 @@ func TestMetadataChanges(t *testing.T) {
 	}
 	require.Empty(t, after(func() { meta.CreateTopic(t, "t", 1, nil) }))
 	require.Regexp(t, `^The cluster switched to feature level \d+`, after(func() { meta.FinishUpgrade(t) })[0])
+	meta.CreateTopic(t, "wide", fsm.MaxTrashedPartitions, nil)
+	require.Empty(t, after(func() { meta.TrashTopic(t, "t") }))
+	require.Regexp(t, `^The deleted topic \w+ .* can no longer be restored`, after(func() { meta.TrashTopic(t, "wide") })[0])
 	meta.RegisterNode(t, "spare")
 	require.Equal(t, []string{"Node n3 is being drained. Its replicas and leaders move to other nodes."}, after(func() {
 		meta.MustApply(t, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
