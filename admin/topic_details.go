@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"time"
 
 	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/locate"
@@ -34,6 +35,10 @@ type TopicDetails struct {
 	// Usage is nil if a shard did not report its part.
 	Usage *TopicUsage
 	Gaps  Gaps
+	// Protected is true if deletion protection is in effect.
+	Protected bool
+	// UndeleteWindow is 0 if a deletion through this node would be permanent.
+	UndeleteWindow time.Duration
 }
 
 // TopicUsage is the sum of shard.Usage over the partitions of a topic.
@@ -61,7 +66,10 @@ func (a *Topics) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
 		usage, rates = a.queryUsageAndRates(ctx, a.locator.UsageQueriesFor(t.PartitionIDs))
 	}
 	view, reported := a.meta.View(), usage.ByPartition()
-	d := &TopicDetails{BucketPrice: a.cfg.BucketPrice, Gaps: a.gaps(view, usage, rates.MissingNodes)}
+	d := &TopicDetails{BucketPrice: a.cfg.BucketPrice, Gaps: a.gaps(view, usage, rates.MissingNodes), Protected: view.Protected(t)}
+	if !t.Mirrored() {
+		d.UndeleteWindow = a.undeleteWindow(view)
+	}
 	var sum TopicUsage
 	var bucketBytes, retainedBytes int64
 	for p := range locate.PartitionsOf(view, t.PartitionIDs) {

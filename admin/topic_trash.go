@@ -100,8 +100,10 @@ func (a *Topics) DeleteTopicPermanently(
 	}
 	t, live := view.Topic(r.GetName())
 	switch candidates := trashedTopics(view, r.GetName()); {
+	case r.GetId() == "" && r.GetDeletedOnly():
+		err = reason.Invalid("id", "must be set together with deleted_only")
 	case r.GetId() != "":
-		if live {
+		if live && !r.GetDeletedOnly() {
 			candidates = append(candidates, t)
 		}
 		t, err = a.chooseTopic(view, r.GetName(), r.GetId(), candidates)

@@ -19,7 +19,7 @@ import (
 // operation fails with [ErrOutcomeUnknown] or a lost connection, check whether it took effect before you retry it.
 //
 // The operations that are not idempotent are those whose names start with Create or Delete, and SetPassword, RemoveACLs,
-// MovePartitions, ResetMirror and TrimTopic.
+// MovePartitions, ResetMirror, TrimTopic and UndeleteTopic.
 //
 // A node without a metadata leader still describes topics, moves and the cluster, because the whole cluster may have
 // lost its quorum. It marks such a response as outdated, and the client sends its next request to another node.
@@ -193,10 +193,11 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	return topicFrom(res.GetTopic()), err
 }
 
-// DeleteTopic deletes a topic, its records, and the offsets that consumer groups committed for it. It returns
-// [ErrTopicNotFound] if the topic does not exist.
+// DeleteTopic deletes a topic, its records, and the offsets that consumer groups committed for it. The name is free
+// immediately, but [Admin.UndeleteTopic] can restore the topic during the node's --undelete-window. It returns
+// [ErrTopicNotFound] if the topic does not exist, and [ErrTopicProtected] if it is protected.
 func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
-	_, err := request(ctx, a.c, nonIdempotent, api.DeleteTopic, &streamhousev1.DeleteTopicRequest{Name: name})
+	_, err := a.DeleteTopicWithExpiry(ctx, name)
 	return err
 }
 
@@ -206,8 +207,9 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 // id is the [Topic.ID] from before you looked up the offsets. It protects a topic that has been recreated since, for
 // which TrimTopic returns [ErrTopicNotFound]. With [uuid.Nil], the call applies to whichever topic has the name.
 //
-// It deletes nothing if it returns [ErrTopicNotFound], [ErrPartitionNotFound], or [ErrOffsetOutOfRange] for an offset
-// above the end of its partition. After other errors, some of the records may be deleted, and the call can be repeated.
+// It deletes nothing if it returns [ErrTopicNotFound], [ErrPartitionNotFound], [ErrTopicProtected], or
+// [ErrOffsetOutOfRange] for an offset above the end of its partition. After other errors, some of the records may be
+// deleted, and the call can be repeated.
 // It returns [ErrFeatureLevelTooLow] if the node, or a leader that must upload a batch first, runs an older version.
 func (a *Admin) TrimTopic(ctx context.Context, name string, id uuid.UUID, before map[int32]int64) (map[int32]int64, error) {
 	req := &streamhousev1.TrimTopicRequest{Name: name, BeforeOffsets: before}

@@ -3,7 +3,7 @@
 // faults.
 //
 // Unlike in a real cluster, sessions never expire on their own, static membership is not supported, and transactions
-// leave no gaps between offsets.
+// leave no gaps between offsets. Retention deletes nothing, and deletion protection rejects only deletions and trims.
 //
 // Queues have locks, backoff, delays, order by key, dead letters and redrive, and [Cluster.AdvanceQueues] skips their
 // waits. They do not limit locks or bytes, do not make late deliveries smaller, and cannot start by_duration. Only
@@ -46,6 +46,10 @@ type Cluster struct {
 	nodeState         map[string]streamhousev1.NodeState
 	calls             []string
 
+	// trash has the most recently deleted topic first. It may include expired ones.
+	trash          []*trashedTopic
+	undeleteWindow time.Duration
+
 	queues map[string]*queue
 	// redriven has queue.redriven by the name of the queue.
 	redriven map[string]map[letterPosition]bool
@@ -76,8 +80,9 @@ const createdMs = 1767225600000
 func New() *Cluster {
 	return &Cluster{
 		topics: make(map[string]*topic), offsets: make(map[offsetKey]*streamhousev1.CommittedOffset), groups: make(map[string]*group),
-		queues:   make(map[string]*queue),
-		cordoned: make(map[string]bool),
+		queues:         make(map[string]*queue),
+		cordoned:       make(map[string]bool),
+		undeleteWindow: time.Hour,
 		nodeState: map[string]streamhousev1.NodeState{
 			"n1": streamhousev1.NodeState_NODE_STATE_ACTIVE,
 			"n2": streamhousev1.NodeState_NODE_STATE_ACTIVE,

@@ -405,6 +405,10 @@ func (n *Node) DeleteGroup(_ context.Context, r *streamhousev1.DeleteGroupReques
 		return nil, groupError(streamhousev1.ErrorReason_ERROR_REASON_GROUP_NOT_EMPTY, "the group has members")
 	}
 	delete(n.c.groups, r.GetGroup())
-	maps.DeleteFunc(n.c.offsets, func(k offsetKey, _ *streamhousev1.CommittedOffset) bool { return k.group == r.GetGroup() })
+	ofGroup := func(k offsetKey, _ *streamhousev1.CommittedOffset) bool { return k.group == r.GetGroup() }
+	maps.DeleteFunc(n.c.offsets, ofGroup)
+	for _, t := range n.c.trash {
+		maps.DeleteFunc(t.offsets, ofGroup)
+	}
 	return &streamhousev1.DeleteGroupResponse{}, nil
 }

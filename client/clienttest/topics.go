@@ -128,18 +128,22 @@ func (n *Node) AlterTopic(_ context.Context, r *streamhousev1.AlterTopicRequest)
 	return &streamhousev1.AlterTopicResponse{Topic: t.info, CompactionEnabled: r.GetEnableCompaction()}, nil
 }
 
-// DeleteTopic deletes a topic.
+// DeleteTopic moves a topic to the trash.
 func (n *Node) DeleteTopic(_ context.Context, r *streamhousev1.DeleteTopicRequest) (*streamhousev1.DeleteTopicResponse, error) {
 	if err := n.beginRequestAndLock("DeleteTopic"); err != nil {
 		return nil, err
 	}
 	defer n.c.mu.Unlock()
-	if _, err := n.c.topicLocked(r.GetName()); err != nil {
+	t, err := n.c.topicLocked(r.GetName())
+	if err != nil {
 		return nil, err
 	}
-	delete(n.c.topics, r.GetName())
-	n.c.topicsDeleted++
-	return &streamhousev1.DeleteTopicResponse{}, nil
+	if err := t.checkUnprotected(); err != nil {
+		return nil, err
+	}
+	resp := &streamhousev1.DeleteTopicResponse{Uuid: t.info.GetUuid(), ExpiresMs: expiryMs(n.c.undeleteWindow)}
+	n.c.deleteLocked(t, resp.GetExpiresMs())
+	return resp, nil
 }
 
 // TrimTopic deletes the oldest records of partitions.
@@ -154,6 +158,9 @@ func (n *Node) TrimTopic(_ context.Context, r *streamhousev1.TrimTopicRequest) (
 	}
 	if len(r.GetUuid()) > 0 && !slices.Equal(r.GetUuid(), t.info.GetUuid()) {
 		return nil, Error(codes.NotFound, streamhousev1.ErrorReason_ERROR_REASON_TOPIC_NOT_FOUND, "the topic has another UUID", nil)
+	}
+	if err := t.checkUnprotected(); err != nil {
+		return nil, err
 	}
 	if len(r.GetBeforeOffsets()) == 0 {
 		return nil, Error(codes.InvalidArgument, streamhousev1.ErrorReason_ERROR_REASON_INVALID_FIELD, "before_offsets is empty", nil)

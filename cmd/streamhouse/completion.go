@@ -58,7 +58,7 @@ func argumentFinders() map[string][]finder {
 	node, subject, mirror, queue := []finder{findNodes}, []finder{findSubjects}, []finder{findMirrors}, []finder{findQueues}
 	return map[string][]finder{
 		"topic describe": {findTopics}, "topic alter": {findTopics}, "topic trim": {findTopics}, "topic delete": {findTopics},
-		"produce": {findTopics}, "consume": {findTopics},
+		"topic undelete": {findDeletedTopics}, "produce": {findTopics}, "consume": {findTopics},
 		"bench produce": {findTopics}, "bench consume": {findTopics}, "bench e2e": {findTopics},
 		"group describe": {findGroups}, "group reset": {findGroups}, "group delete": {findGroups},
 		"queue describe": queue, "queue alter": queue, "queue reset": queue, "queue delete": queue,
@@ -188,6 +188,12 @@ func mapStrings[T any](list []T, word func(T) string) []string {
 func findTopics(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
 	topics, err := admin.ListTopics(ctx)
 	return mapStrings(topics, func(t client.TopicSummary) string { return t.Name }), err
+}
+
+func findDeletedTopics(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
+	trash, err := admin.ListDeletedTopics(ctx, "")
+	names := mapStrings(trash.Topics, func(t client.DeletedTopic) string { return t.Name })
+	return slices.Compact(slices.Sorted(slices.Values(names))), err
 }
 
 func findSubjects(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {

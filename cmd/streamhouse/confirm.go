@@ -56,3 +56,12 @@ func (a *app) confirm(ctx context.Context, prompt string) (bool, error) {
 	}
 	return strings.EqualFold(strings.TrimSpace(line), "yes"), nil
 }
+
+// confirmDeletion states the consequence of a permanent deletion, and returns an error unless the user confirms it.
+func (a *app) confirmDeletion(ctx context.Context, consequence, what, cluster string) error {
+	confirmed, err := a.confirm(ctx, consequence+" Type yes to delete "+what+" permanently from "+cluster+":")
+	if err == nil && !confirmed {
+		err = errors.New("nothing was deleted")
+	}
+	return err
+}

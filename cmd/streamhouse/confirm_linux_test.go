@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -38,5 +39,54 @@ func TestPromptAndChangeShareAConnection(t *testing.T) {
 		s.execute(t.Context(), strings.Fields(line), tty, &stdout, &stderr)
 		require.Contains(t, stderr.String(), "_NOT_FOUND")
 		require.EqualValues(t, 1, dials.Load(), line)
+	}
+}
+
+// promptWatcher is a stderr that calls answer when a prompt appears.
+type promptWatcher struct {
+	strings.Builder
+
+	answer func()
+}
+
+func (w *promptWatcher) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), "Type yes") {
+		w.answer()
+	}
+	return w.Builder.Write(p)
+}
+
+func TestPermanentDeletionAppliesOnlyToTheTopicOfItsPrompt(t *testing.T) {
+	const live, trashed = "delete topic t (abababac, 1 partition) permanently", "delete the deleted topic t (abababab, 2 partitions, deleted "
+	for _, c := range []struct {
+		flags, prompt, answer string
+		meanwhile             []string
+		code                  int
+		values, trash         string
+	}{
+		{prompt: live, answer: "no", code: exitFailed, values: "new\n", trash: firstTopicID},
+		{prompt: live, answer: "yes", meanwhile: []string{"undelete t --replace --execute"}, values: "old\n"},
+		{flags: "--id ABAB", prompt: trashed, answer: "yes", values: "new\n"},
+		{
+			flags: "--id abab", prompt: trashed, answer: "yes", meanwhile: []string{"undelete t --replace --execute"},
+			code: exitFailed, values: "old\n", trash: secondTopicID,
+		},
+		{flags: "--id ffff", prompt: "--id ffff matches 0 deleted topics", code: exitFailed, values: "new\n", trash: firstTopicID},
+	} {
+		s := newShell(t)
+		s.replaceTopic()
+		tty, keyboard := openTerminal(t)
+		stderr := &promptWatcher{answer: func() {
+			for _, line := range c.meanwhile {
+				require.Equal(t, exitOK, s.topic(line).code)
+			}
+			_, err := keyboard.WriteString(c.answer + "\n")
+			require.NoError(t, err)
+		}}
+		code := s.execute(t.Context(), strings.Fields("topic delete t --permanent "+c.flags), tty, new(strings.Builder), stderr)
+		require.Equal(t, c.code, code, stderr.String())
+		require.Contains(t, stderr.String(), c.prompt)
+		require.Equal(t, c.values, s.values("t"))
+		require.Equal(t, c.trash, regexp.MustCompile(`ababab\w\w`).FindString(s.topic("list --deleted").stdout))
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 var destructiveLines = []string{
 	"topic delete t", "topic alter t --config retention.ms=1", "topic trim t --before end --execute",
+	"topic delete t --permanent --yes", "topic undelete t --replace --execute",
 	"group delete g", "group reset g --topic t --to end", "txn abort x",
 	"queue delete q", "queue reset q --to end", "queue alter q --remove-topic t", "queue redrive q --skip-undeliverable",
 	"schema delete s", "schema delete s --permanent --yes",
@@ -24,7 +25,8 @@ func TestDestructiveCommandsNameTheCluster(t *testing.T) {
 	s := newMirrorShell(t)
 	want := "using cluster prod at " + s.flags[1] + "\n"
 	s.ok("", "topic", "create", "t")
-	require.Equal(t, result{exitOK, "{\n  \"deleted\": \"t\"\n}\n", want}, s.run("", "topic", "delete", "t", "-o", "json"))
+	deleted := result{exitOK, "t\n", want + "deleted topic t permanently; it cannot be restored\n"}
+	require.Equal(t, deleted, s.run("", "topic", "delete", "t", "-o", "value"))
 	for _, line := range destructiveLines {
 		r := s.run("", strings.Fields(line+" --timeout 10s")...)
 		require.True(t, strings.HasPrefix(r.stderr, want), "%s: %s", line, r.stderr)

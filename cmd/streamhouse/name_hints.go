@@ -22,6 +22,9 @@ type typedName struct {
 // argumentKind returns the kind of the first argument of cmd, or nil. It follows from the usage line, so that a new
 // command gets hints without being listed anywhere.
 func argumentKind(cmd *cobra.Command) *nameKind {
+	if cmd.Parent().Name() == topicKind.noun && (cmd.Name() == "undelete" || cmd.Flags().Changed("id")) {
+		return deletedTopicKind
+	}
 	_, rest, _ := strings.Cut(cmd.Use, " ")
 	placeholder, _, _ := strings.Cut(rest, " ")
 	noun := strings.ToLower(strings.Trim(placeholder, "[]"))
@@ -79,6 +82,10 @@ func (a *app) withNameHints(ctx context.Context, admin *client.Admin, err error)
 	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
 		for _, n := range suspects {
 			if !l.isUnlisted(ctx, n.kind, n.name) {
+				continue
+			}
+			if n.kind == topicKind && l.isInTrash(ctx, n.name) {
+				err = fmt.Errorf("%w\ntopic %s was deleted, and can still be restored; see %s", err, n.name, listDeletedCommand)
 				continue
 			}
 			switch closest := suggest(n.name, l.list(ctx, n.kind).names); {

@@ -39,6 +39,8 @@ var (
 	userKind    = &nameKind{"user", client.ErrUserNotFound, findUsers, nil}
 	mirrorKind  = &nameKind{"mirror", client.ErrMirrorNotFound, findMirrors, nil}
 	subjectKind = &nameKind{"subject", client.ErrSchemaNotFound, findSubjectsWithDeleted, describeSubject}
+
+	deletedTopicKind = &nameKind{"deleted topic", client.ErrTopicNotFound, findDeletedTopics, nil}
 )
 
 func onlyError[T any](
@@ -107,6 +109,15 @@ func (l *nameLookup) isMissing(ctx context.Context, kind *nameKind, name string)
 		return l.isUnlisted(ctx, kind, name)
 	}
 	return errors.Is(kind.describe(ctx, l.admin, name), kind.notFound)
+}
+
+// isInTrash reports whether a deleted topic had the name.
+func (l *nameLookup) isInTrash(ctx context.Context, name string) bool {
+	if l.isRestricted(ctx) {
+		return false
+	}
+	trash, err := l.admin.ListDeletedTopics(ctx, name)
+	return err == nil && trash.Total > 0
 }
 
 // isRestricted reports whether ACLs apply to the caller. A lookup then avoids the requests that need a permission which

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -67,10 +66,5 @@ func (a *app) confirmPermanentDelete(ctx context.Context, cluster, subject strin
 	if version != 0 {
 		what = fmt.Sprintf("version %d of %s", version, what)
 	}
-	confirmed, err := a.confirm(ctx, "Records that use a removed schema can no longer be decoded. Type yes to delete "+what+
-		" permanently from "+cluster+":")
-	if err == nil && !confirmed {
-		err = errors.New("nothing was deleted")
-	}
-	return err
+	return a.confirmDeletion(ctx, "Records that use a removed schema can no longer be decoded.", what, cluster)
 }

@@ -77,7 +77,7 @@ func (a *app) topicCommand() *cobra.Command {
 cluster. Each partition is a separate log of records.`,
 		`  streamhouse topic create events --partitions 12
   streamhouse topic describe events`,
-		a.topicCreate(), a.topicList(), a.topicDescribe(), a.topicAlter(), a.topicTrim(), a.topicDelete()))
+		a.topicCreate(), a.topicList(), a.topicDescribe(), a.topicAlter(), a.topicTrim(), a.topicDelete(), a.topicUndelete()))
 }
 
 // parseConfigs parses KEY=VALUE pairs.
@@ -266,7 +266,10 @@ producers, let the queue drain, add the partitions, and then restart the produce
 Earlier releases kept every value of a topic with cleanup.policy=compact. An upgrade deletes
 nothing by itself, so such a topic is compacted only after --enable-compaction. Compaction
 deletes the older values of each key, which cannot be undone. A topic that gets the policy
-after the upgrade does not need the flag.`,
+after the upgrade does not need the flag.
+
+A lower retention cannot be undone either. With deletion.protection.enable=true, the cluster
+rejects every change that can delete records, as well as trims and the deletion of the topic.`,
 		Example: `  streamhouse topic alter events --config retention.bytes=1000000000
   streamhouse topic alter events --unset-config retention.ms --partitions 24
   streamhouse topic alter prices --enable-compaction`,
@@ -296,17 +299,6 @@ after the upgrade does not need the flag.`,
 	numberFlag(cmd.Flags(), &parts, "partitions", "", 0, "new number of partitions; can only be increased")
 	cmd.Flags().BoolVar(&compact, "enable-compaction", false, "start compacting a topic whose compaction is held since an upgrade")
 	return c.withFlags(cmd)
-}
-
-func (a *app) topicDelete() *cobra.Command {
-	return a.deleteCommand((*client.Admin).DeleteTopic, &cobra.Command{
-		Use:   "delete NAME",
-		Short: "Delete a topic and all its records",
-		Long: `Delete a topic, all its records, and the offsets that consumer groups have committed for it.
-This cannot be undone, and the command does not ask for confirmation.`,
-		Example: `  streamhouse topic delete events`,
-		Args:    exactArgs("NAME"),
-	})
 }
 
 // deleteCommand sets up cmd to delete the resource that its argument names, and returns cmd.

@@ -164,7 +164,7 @@ func (p *trimJSON) execute(ctx context.Context, admin *client.Admin) error {
 	}
 	if len(before) > 0 {
 		_, err := admin.TrimTopic(ctx, p.Topic, p.topicID, before)
-		if isRejectedTrim(err) {
+		if isRejection(err) {
 			return err
 		}
 		if err != nil {
@@ -175,11 +175,13 @@ func (p *trimJSON) execute(ctx context.Context, admin *client.Admin) error {
 	return nil
 }
 
-// isRejectedTrim reports whether err means that a node did not accept the request, and thus deleted nothing.
-func isRejectedTrim(err error) bool {
-	return errors.Is(err, client.ErrTopicMirrored) || errors.Is(err, client.ErrTopicProtected) || slices.Contains([]codes.Code{
-		codes.InvalidArgument, codes.NotFound, codes.OutOfRange, codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied,
-	}, status.Code(err))
+// isRejection reports whether err means that a node did not accept the request, and thus changed nothing.
+func isRejection(err error) bool {
+	return errors.Is(err, client.ErrTopicMirrored) || errors.Is(err, client.ErrTopicProtected) || errors.Is(err, client.ErrGroupNotEmpty) ||
+		slices.Contains([]codes.Code{
+			codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.OutOfRange, codes.Unimplemented, codes.Unauthenticated,
+			codes.PermissionDenied,
+		}, status.Code(err))
 }
 
 func (a *app) writeTrim(format output.Format, plan *trimJSON) error {

@@ -540,7 +540,10 @@ type DeleteTopicPermanentlyRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Chooses among the live topic and the deleted topics of that name, like UndeleteTopicRequest.id. Without it, the
 	// request applies to the live topic.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// True requires the topic to be in the trash, which spares one that has been restored since the caller listed it. It
+	// requires an id.
+	DeletedOnly   bool `protobuf:"varint,3,opt,name=deleted_only,json=deletedOnly,proto3" json:"deleted_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -587,6 +590,13 @@ func (x *DeleteTopicPermanentlyRequest) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *DeleteTopicPermanentlyRequest) GetDeletedOnly() bool {
+	if x != nil {
+		return x.DeletedOnly
+	}
+	return false
 }
 
 // DeleteTopicPermanentlyResponse identifies the topic that was deleted.
@@ -696,10 +706,11 @@ const file_streamhouse_v1_undelete_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\x04 \x01(\x03R\texpiresMsB\n" +
 	"\n" +
-	"\b_offsets\"C\n" +
+	"\b_offsets\"f\n" +
 	"\x1dDeleteTopicPermanentlyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"4\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12!\n" +
+	"\fdeleted_only\x18\x03 \x01(\bR\vdeletedOnly\"4\n" +
 	"\x1eDeleteTopicPermanentlyResponse\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuidBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
