@@ -219,6 +219,11 @@ var Methods = map[string]Method{
 	HTTPAPI + "GetTopicConfigs":   {Permissions: []Permission{DescribeTopicConfigs}},
 	HTTPAPI + "AlterTopicConfigs": {Permissions: []Permission{AlterTopicConfigs}},
 
+	// The HTTP API: the trash.
+	HTTPAPI + "ListDeletedTopics":      {Permissions: []Permission{DescribeCluster}},
+	HTTPAPI + "UndeleteTopic":          {Permissions: []Permission{AlterCluster}},
+	HTTPAPI + "DeleteTopicPermanently": {Permissions: []Permission{AlterCluster}},
+
 	// The HTTP API: records.
 	HTTPAPI + "ProduceRecords":  {Permissions: []Permission{WriteTopic}, Quota: access.ProduceBytes},
 	HTTPAPI + "ListRecords":     {Permissions: []Permission{ReadTopic}, Quota: access.ConsumeBytes},

@@ -80,6 +80,11 @@ var routeProbes = map[string]routeProbe{
 	"GET /topics/{topic}/configs":    {},
 	"PATCH /topics/{topic}/configs":  {body: `{"set":{"cleanup.policy":"delete"}}`},
 
+	// Earlier probes have deleted topics of the same name, so {uuid} selects the one that was live when the probe started.
+	"GET /deleted-topics":                     {},
+	"POST /topics/{topic}/undelete":           {body: `{"id":"{uuid}"}`, before: []string{"DELETE /topics/{topic}"}},
+	"POST /topics/{topic}/delete-permanently": {body: `{"id":"{uuid}"}`},
+
 	"POST /topics/{topic}/records": {body: `{"records":[{"key":"k"}]}`, unaudited: true},
 	"GET /topics/{topic}/records":  {},
 	"GET /topics/{topic}/tail":     {},
@@ -244,10 +249,10 @@ func servedRoutes(t *testing.T, n *harness.Node) map[string]string {
 // status, and that a permitted request is carried out.
 func newRouteProbe(n *harness.Node, admin *client.Admin, source *harness.MirrorSource, route string) probe {
 	p := routeProbes[route]
-	return func(t *testing.T, tlsConfig *tls.Config, _ [16]byte) string {
+	return func(t *testing.T, tlsConfig *tls.Config, id [16]byte) string {
 		t.Helper()
 		parameters := []string{
-			"{topic}", probeResource, "{group}", probeResource, "{user}", "probe", "{node}", n.ID,
+			"{topic}", probeResource, "{uuid}", fmt.Sprintf("%x", id), "{group}", probeResource, "{user}", "probe", "{node}", n.ID,
 			"{partition}", "0", "{offset}", "0", "{shard}", "0", "{move}", "999", "{dashboard}", "overview", "{mirror}", "old",
 		}
 		if strings.Contains(route, "{id}") || strings.Contains(p.body, "{secret}") {

@@ -110,6 +110,7 @@ func New(cfg Config) *Server {
 	s.registerUsers()
 	s.registerAccess()
 	s.registerTopics()
+	s.registerUndelete()
 	s.registerRecords()
 	s.registerSubjects()
 	s.registerGroups()

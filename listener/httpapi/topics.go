@@ -38,6 +38,8 @@ type Topic struct {
 	UUID              string       `json:"uuid" format:"uuid" doc:"The topic's UUID. A topic that is deleted and recreated with the same name gets a new one."`
 	Records           *int64       `json:"records,omitzero" doc:"The sum over all partitions of log_end_offset minus log_start_offset. It includes transaction markers, aborted records and the gaps of compaction, so the topic may have fewer records. It is absent if a shard did not report."`
 	CompactionHeld    bool         `json:"compaction_held" doc:"Whether the topic had the compact policy before the cluster could compact, and waits for enable_compaction."`
+	Protected         bool         `json:"protected" doc:"Whether the config deletion.protection.enable is in effect, and rejects the requests that could delete the topic or its records."`
+	UndeleteWindowMs  int64        `json:"undelete_window_ms" doc:"How long the topic can be restored if it is deleted through this node. It is 0 if its deletion would be permanent."`
 	MaxRecordBytes    int          `json:"max_record_bytes" doc:"The size limit of a record: the lower of the config max.message.bytes and the node's --max-record-bytes."`
 	Storage           TopicStorage `json:"storage" doc:"Where the topic's bytes are."`
 	MissingNodes      []string     `json:"missing_nodes" doc:"The nodes that did not report. The rates do not include their traffic."`
@@ -117,7 +119,10 @@ func (s *Server) registerTopics() {
 		Description: "The node waits up to a second for the shards' leaders, and omits the figures that it did not get.",
 	}, s.getTopic)
 	handle(s, route{ID: "AlterTopic", Method: http.MethodPatch, Path: "/topics/{topic}", Tag: tag, Summary: "Add partitions or enable compaction"}, s.alterTopic)
-	handle(s, route{ID: "DeleteTopic", Method: http.MethodDelete, Path: "/topics/{topic}", Tag: tag, Summary: "Delete a topic and its records"}, s.deleteTopic)
+	handle(s, route{
+		ID: "DeleteTopic", Method: http.MethodDelete, Path: "/topics/{topic}", Tag: tag, Summary: "Delete a topic and its records",
+		Description: "The name is free immediately. The topic can be restored for its undelete_window_ms.",
+	}, s.deleteTopic)
 	handle(s, route{
 		ID: "TrimTopic", Method: http.MethodPost, Path: "/topics/{topic}/trim", Tag: tag, Summary: "Delete the oldest records of partitions",
 		Description: "An invalid request deletes nothing. After any other error, some records may be deleted, and the request can be repeated.",
@@ -233,6 +238,7 @@ func (s *Server) describeTopic(ctx context.Context, t *fsm.Topic) *Topic {
 		TopicSummary: newTopicSummary(&d.TopicSummary), CompactionHeld: t.CompactionHeld, MaxRecordBytes: s.broker.Limits(t).RecordBytes,
 		Storage:      TopicStorage{BucketBytes: d.BucketBytes, Segments: d.Segments, PricePerGBMonth: d.BucketPrice},
 		MissingNodes: d.Gaps.Nodes, UnavailableShards: d.Gaps.Shards, UUID: uuid.UUID(t.UUID).String(),
+		Protected: d.Protected, UndeleteWindowMs: d.UndeleteWindow.Milliseconds(),
 	}
 	if u := d.Usage; u != nil {
 		out.Records = &u.Offsets
