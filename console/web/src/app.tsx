@@ -23,6 +23,7 @@ import { SchemasPage } from "./pages/schemas/list";
 import { SubjectPage } from "./pages/schemas/subject";
 import { TopicsPage } from "./pages/topics/list";
 import { TopicPage } from "./pages/topics/topic";
+import { DeletedTopicsPage } from "./pages/topics/trash";
 import { TransactionsPage } from "./pages/transactions/list";
 import { TransactionPage } from "./pages/transactions/transaction";
 import { href, useRoute, type Route } from "./router";
@@ -105,6 +106,8 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
       if (tab === "records" && partition && offset)
         return <RecordPage topic={name} partition={partition} offset={offset} query={query} />;
       return <TopicPage key={name} name={name} tab={tab} query={query} />;
+    case "deleted-topics":
+      return <DeletedTopicsPage query={query} />;
     case "schemas": {
       const subject = query.get("name") ?? "";
       return name === undefined ? (

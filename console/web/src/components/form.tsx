@@ -177,10 +177,23 @@ export function Select<T extends string>({ label, name, hint, options, value, on
   );
 }
 
-export function Checkbox({ label, name, initial }: { label: string; name: string; initial?: boolean }): VNode {
+interface CheckboxProps {
+  label: string;
+  name: string;
+  initial?: boolean;
+  onChange?: (checked: boolean) => void;
+}
+
+export function Checkbox({ label, name, initial, onChange }: CheckboxProps): VNode {
   return (
     <label class="checkbox">
-      <input type="checkbox" name={name} defaultChecked={useFirst(initial)} /> {label}
+      <input
+        type="checkbox"
+        name={name}
+        defaultChecked={useFirst(initial)}
+        onChange={(e) => onChange?.(e.currentTarget.checked)}
+      />{" "}
+      {label}
     </label>
   );
 }

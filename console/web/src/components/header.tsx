@@ -51,7 +51,7 @@ export function Header({ section, session, onSignOut }: Props): VNode {
               <a
                 key={s.label}
                 href={href(s.path ? [s.path] : [])}
-                aria-current={s.path === section ? "page" : undefined}
+                aria-current={s.path === (section === "deleted-topics" ? "topics" : section) ? "page" : undefined}
               >
                 {s.label}
               </a>

@@ -7,8 +7,8 @@ import { Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { readOnlyReason } from "../mirrors/states";
 
-/** A change to one of these configs can delete records. */
-const deletesRecords = /retention\.|cleanup\.policy|compaction\.lag/;
+/** A change to one of these configs can delete records, or allows their deletion. */
+const deletesRecords = /retention\.|cleanup\.policy|compaction\.lag|deletion\.protection/;
 
 /** Configs that are set come first. Those that are only stored for Kafka's tools come last, and are hidden at first. */
 function rank(c: TopicConfig): number {

@@ -50,6 +50,7 @@ export function TopicsPage({ query }: { query: URLSearchParams }): VNode {
   const params = { query: { search: search.trim() || undefined, sort, cursor, limit: 50 } };
   const topics = useResource([params], (signal) => api.GET("/topics", { params, signal }));
   const canCreate = useCan("create_topic");
+  const canSeeTrash = useCan("describe_cluster");
   const none = topics.data?.total === 0 && search === "";
   return (
     <Page
@@ -57,6 +58,11 @@ export function TopicsPage({ query }: { query: URLSearchParams }): VNode {
       actions={
         <>
           <Filter label="Filter topics" name="search" value={search} />
+          {canSeeTrash && (
+            <a class="button" href={href(["deleted-topics"])}>
+              Deleted topics
+            </a>
+          )}
           {canCreate && <CreateTopic />}
         </>
       }

@@ -1,14 +1,14 @@
 import type { VNode } from "preact";
-import { api, request } from "../../api/client";
+import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { Topic } from "../../api/schema";
-import { Action } from "../../components/dialog";
 import { oneOf } from "../../components/form";
 import { Page, Stat, Stats, Tabs } from "../../components/layout";
 import { Empty, Incomplete, Loaded } from "../../components/states";
 import { Pager } from "../../components/table";
+import { Badge } from "../../components/text";
 import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
-import { href, navigate } from "../../router";
+import { href } from "../../router";
 import { useRestricted } from "../../session";
 import { GroupTable } from "../groups/list";
 import { MirrorLink, readOnlyReason } from "../mirrors/states";
@@ -16,6 +16,7 @@ import { Records } from "../records/browser";
 import { WriteRecord } from "../records/write";
 import { Blockers } from "../transactions/blockers";
 import { Configs } from "./configs";
+import { DeleteTopic } from "./delete";
 import { TopicBadges } from "./list";
 import { Partitions } from "./partitions";
 import { TopicSchemas } from "./schemas";
@@ -42,22 +43,14 @@ export function TopicPage({ name, tab, query }: Props): VNode {
     <Page
       title={name}
       parents={[{ label: "Topics", href: href(["topics"]) }]}
-      badge={topic.data && <TopicBadges topic={topic.data} />}
-      actions={
-        topic.data?.actions.includes("delete") && (
-          <Action
-            label="Delete topic"
-            confirmName={name}
-            run={() => request((signal) => api.DELETE("/topics/{topic}", { params, signal }))}
-            onDone={() => navigate(href(["topics"]), "replace")}
-          >
-            <p>
-              This permanently deletes the topic, all of its records, and the offsets that groups have committed for it.
-              {topic.data.mirror && " Its mirror will not copy it again."}
-            </p>
-          </Action>
+      badge={
+        topic.data && (
+          <>
+            <TopicBadges topic={topic.data} /> {topic.data.protected && <Badge tone="good">protected</Badge>}
+          </>
         )
       }
+      actions={topic.data?.actions.includes("delete") && <DeleteTopic topic={topic.data} />}
     >
       <Loaded resource={topic}>{(t) => <Content topic={t} tab={tab} query={query} onChange={topic.reload} />}</Loaded>
     </Page>
@@ -92,6 +85,12 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
           <p class="notice">
             The mirror <MirrorLink name={t.mirror} search={t.name} /> copies this topic, so it is read-only until it is
             promoted.
+          </p>
+        )}
+        {t.protected && (
+          <p class="notice">
+            The config <code>deletion.protection.enable</code> rejects the deletion of this topic, trims, and the config
+            changes that can delete records.
           </p>
         )}
         <Blockers topics={[t.name]} />
