@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/locate"
@@ -43,6 +44,8 @@ type GroupInfo struct {
 	Partitions  []GroupPartition
 	// Rebalances lists the last rebalances, newest first.
 	Rebalances []group.Rebalance
+	// Undoable is the latest change to the offsets that can be undone, or nil.
+	Undoable *streamhousev1.GroupChange
 }
 
 // Summary summarizes the group's membership.
@@ -160,6 +163,9 @@ func (a *Groups) groupWithoutLag(ctx context.Context, name string) (*GroupInfo, 
 	}
 	offsets, err := a.broker.FetchCommitted(ctx, name, nil)
 	if err != nil {
+		return nil, err
+	}
+	if g.Undoable, err = a.latestChange(ctx, name); err != nil {
 		return nil, err
 	}
 	g.NamedState = a.FilterTopics(ctx, g.NamedState)

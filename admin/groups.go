@@ -83,7 +83,7 @@ func (a *Groups) DescribeGroup(ctx context.Context, r *streamhousev1.DescribeGro
 		return nil, err
 	}
 	res := &streamhousev1.DescribeGroupResponse{
-		Group: g.Name, State: groupStateToProto(&g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator,
+		Group: g.Name, State: groupStateToProto(&g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator, Undoable: g.Undoable,
 	}
 	for _, m := range g.Members {
 		res.Members = append(res.Members, &streamhousev1.GroupMember{
@@ -131,11 +131,15 @@ func (a *Groups) DeleteGroup(ctx context.Context, r *streamhousev1.DeleteGroupRe
 	if err := locate.CheckKafkaGroupName(name); err != nil {
 		return nil, err
 	}
-	_, err := a.broker.RunGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}})
+	previous, err := a.broker.FetchCommitted(ctx, name, nil)
+	if err != nil {
+		return nil, err
+	}
+	_, err = a.broker.RunGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}})
 	if err != nil && reason.Of(err).Reason == reason.GroupNotFound {
 		return nil, a.groupNotFound(ctx, name)
 	}
-	return &streamhousev1.DeleteGroupResponse{}, a.auth.AuditChange(ctx, err, "delete group %s", name)
+	return &streamhousev1.DeleteGroupResponse{}, a.broker.AuditOffsets(ctx, err, name, previous, "delete group %s", name)
 }
 
 // groupNotFound returns the error for a missing group. If the name is valid only under Kafka's rules, it returns an
@@ -148,5 +152,9 @@ func (a *Groups) groupNotFound(ctx context.Context, name string) error {
 	if err := locate.CheckGroupName(name); err != nil {
 		return err
 	}
-	return reason.New(reason.GroupNotFound, "consumer group %q does not exist: it has no members and no committed offsets", name)
+	hint := ""
+	if change, _ := a.latestChange(ctx, name); change != nil { // the group is missing whether or not this query succeeds
+		hint = `; "streamhouse group undo" can restore the offsets that it had`
+	}
+	return reason.New(reason.GroupNotFound, "consumer group %q does not exist: it has no members and no committed offsets%s", name, hint)
 }

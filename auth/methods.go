@@ -107,6 +107,11 @@ var Methods = map[string]Method{
 	servicePrefix + "DescribeGroup":          {Permissions: []Permission{DescribeGroup}},
 	servicePrefix + "DeleteGroup":            {Permissions: []Permission{DeleteGroup}},
 
+	// An undo needs the same permissions as a commit of the offsets that it restores.
+	servicePrefix + "ResetOffsets":  {Permissions: []Permission{ReadGroup, ReadTopic}},
+	servicePrefix + "PlanGroupUndo": {Permissions: []Permission{DescribeGroup}},
+	servicePrefix + "UndoGroup":     {Permissions: []Permission{ReadGroup, ReadTopic}},
+
 	// The permissions on a consumer group also apply to the transactional ids that are generated for it.
 	servicePrefix + "ListTransactions":    {Permissions: []Permission{DescribeTransactionalID}, AnyUser: true},
 	servicePrefix + "DescribeTransaction": {Permissions: []Permission{DescribeTransactionalID}, Alternatives: []Permission{DescribeGroup}},
@@ -238,6 +243,8 @@ var Methods = map[string]Method{
 	HTTPAPI + "DeleteGroup":   {Permissions: []Permission{DeleteGroup}},
 	HTTPAPI + "GetOffsets":    {Permissions: []Permission{DescribeGroup, DescribeTopic}},
 	HTTPAPI + "CommitOffsets": {Permissions: []Permission{ReadGroup, ReadTopic}},
+	HTTPAPI + "PlanGroupUndo": {Permissions: []Permission{DescribeGroup}},
+	HTTPAPI + "UndoGroup":     {Permissions: []Permission{ReadGroup, ReadTopic}},
 	HTTPAPI + "PlanReset":     {Permissions: []Permission{DescribeGroup, DescribeTopic}},
 
 	// The HTTP API: queues.

@@ -52,7 +52,7 @@ func errorTypes(why reason.Reason) (producer, consumer string) {
 	case reason.Unauthenticated, reason.PermissionDenied:
 		return typeDenied, typeDenied
 	case reason.TopicNotFound, reason.PartitionNotFound, reason.NodeNotFound, reason.GroupNotFound, reason.UserNotFound,
-		reason.TokenNotFound, reason.TransactionNotFound, reason.SchemaNotFound, reason.MirrorNotFound:
+		reason.TokenNotFound, reason.TransactionNotFound, reason.SchemaNotFound, reason.MirrorNotFound, reason.NothingToUndo:
 		return typeNotFound, typeNotFound
 	case reason.RecordTooLarge, reason.RequestTooLarge:
 		return typeTooLarge, typeTooLarge

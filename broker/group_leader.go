@@ -203,5 +203,12 @@ func (g *LocalGroup) Subscriptions(ctx context.Context) (func(topic string) bool
 
 // DeleteOffsets deletes committed offsets.
 func (g *LocalGroup) DeleteOffsets(ctx context.Context, partitionIDs []uint64) error {
-	return g.coordinator.DeleteOffsets(ctx, g.name, partitionIDs)
+	previous, err := g.coordinator.Offsets(ctx, g.name, partitionIDs)
+	if err != nil {
+		return err
+	}
+	if err = g.coordinator.DeleteOffsets(ctx, g.name, partitionIDs); len(partitionIDs) == 0 || len(previous) == 0 {
+		return err
+	}
+	return g.broker.AuditOffsets(ctx, err, g.name, previous, "delete offsets of group %s", g.name)
 }

@@ -26,6 +26,8 @@ type OffsetCommit struct {
 	Topics []TopicCommit
 	// Member identifies the committing member, unless KafkaMember is set. The zero value commits from outside the group.
 	Member group.Committer
+	// Reset is set if the client is known to be a tool rather than a consumer. It has no effect for a member.
+	Reset bool
 
 	// AllowPartial stores the valid offsets even if others are rejected. By default, one rejection fails the request.
 	AllowPartial bool
@@ -85,6 +87,9 @@ func (b *Broker) commitOffsets(ctx context.Context, c *OffsetCommit) error {
 		if err != nil {
 			return err
 		}
+		if n := len(offsets); n == 0 || n > maxCommitOffsets {
+			return errOffsetCount(n)
+		}
 		return b.forwardCommit(ctx, c, offsets)
 	}
 	// Find the coordinator before checking the offsets. On a node that has just started, the lookup also waits for the
@@ -97,7 +102,11 @@ func (b *Broker) commitOffsets(ctx context.Context, c *OffsetCommit) error {
 	if c.KafkaTransaction != nil {
 		return b.commitPending(ctx, c, offsets)
 	}
-	return coordinator.CommitKafka(ctx, c.Group, *c.KafkaMember, offsets)
+	if c.KafkaMember.Generation >= 0 {
+		return coordinator.CommitKafka(ctx, c.Group, *c.KafkaMember, offsets)
+	}
+	previous, err := coordinator.CommitExternal(ctx, c.Group, group.ExternalCommit{Offsets: offsets, Reset: c.Reset, Kafka: c.KafkaMember})
+	return b.auditCommit(ctx, err, c, previous)
 }
 
 // acceptedOffsets returns the offsets that pass all checks, and sets Err for the others. Without AllowPartial, it
@@ -134,9 +143,13 @@ func (b *Broker) checkCommitTopic(ctx context.Context, c *OffsetCommit, t TopicC
 		return err
 	}
 	if n := len(t.Partitions); n == 0 || n > maxCommitOffsets {
-		return reason.Invalid("offsets", "got %d offsets; must be between 1 and %d", n, maxCommitOffsets)
+		return errOffsetCount(n)
 	}
 	return nil
+}
+
+func errOffsetCount(n int) error {
+	return reason.Invalid("offsets", "got %d offsets; must be between 1 and %d", n, maxCommitOffsets)
 }
 
 // checkCommitPartition validates one offset and fills in its partition id.
@@ -184,7 +197,16 @@ func (b *Broker) forwardCommit(ctx context.Context, c *OffsetCommit, offsets []g
 		return err
 	}
 	// A commit whose outcome is unknown is not retried, because the retry could overwrite a newer commit.
-	return b.router.OnLeader(ctx, routing.Call{Shard: number, Locate: routing.GroupShard(c.Group)}, func(ctx context.Context, t routing.Target) error {
-		return t.CommitOffsets(ctx, c.Group, c.Member, offsets)
+	call := routing.Call{Shard: number, Locate: routing.GroupShard(c.Group)}
+	if c.Member != (group.Committer{}) {
+		return b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) error {
+			return t.CommitOffsets(ctx, c.Group, c.Member, offsets)
+		})
+	}
+	var previous []group.Offset
+	err = b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
+		previous, err = t.CommitExternal(ctx, c.Group, offsets, c.Reset)
+		return err
 	})
+	return b.auditCommit(ctx, err, c, previous)
 }

@@ -56,6 +56,8 @@ type Group struct {
 	// Partitions lists every partition of the topics that the group subscribes to or has committed offsets for, sorted
 	// by topic and number. For a group that never had members, it lists only the partitions with a committed offset.
 	Partitions []GroupPartition
+	// Undoable is the latest change to the offsets that [Admin.UndoGroup] can revert, or nil if there is none.
+	Undoable *GroupChange
 }
 
 // GroupMember describes one member of a consumer group.
@@ -142,6 +144,9 @@ func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
 		return Group{}, err
 	}
 	g := Group{Name: res.GetGroup(), State: groupStateFrom(res.GetState()), Epoch: res.GetEpoch(), Coordinator: res.GetCoordinator(), Shard: res.GetShard()}
+	if c := res.GetUndoable(); c != nil {
+		g.Undoable = new(groupChangeFrom(c))
+	}
 	for _, m := range res.GetMembers() {
 		g.Members = append(g.Members, GroupMember{
 			ID: m.GetMemberId(), InstanceID: m.GetInstanceId(), ClientID: m.GetClientId(), Host: m.GetClientHost(), Epoch: m.GetMemberEpoch(),
@@ -197,7 +202,8 @@ func (a *Admin) CommittedOffsets(ctx context.Context, group, topic string, parti
 }
 
 // CommitOffsets atomically sets a group's committed offsets for a topic. It returns [ErrGroupNotEmpty] if the group has
-// members and [ErrOffsetOutOfRange] if an offset is above the high watermark.
+// members and [ErrOffsetOutOfRange] if an offset is above the high watermark. To move a group as an operator, use
+// [Admin.ResetOffsets], which can always be undone.
 func (a *Admin) CommitOffsets(ctx context.Context, group, topic string, offsets map[int32]Committed) error {
 	req := &streamhousev1.CommitOffsetRequest{Group: group, Topic: topic}
 	for _, p := range slices.Sorted(maps.Keys(offsets)) {

@@ -63,6 +63,8 @@ const (
 	ErrCorruptData Reason = "CORRUPT_DATA"
 	// ErrUnknownMember means that the member's session has expired. A Consumer rejoins automatically.
 	ErrUnknownMember Reason = "UNKNOWN_MEMBER"
+	// ErrStaleCommit means that a newer commit or change is already stored. Nothing has changed.
+	ErrStaleCommit Reason = "STALE_COMMIT"
 	// ErrFencedMember means that the member's epoch is stale. A Consumer rejoins automatically.
 	ErrFencedMember Reason = "FENCED_MEMBER_EPOCH"
 	// ErrInstanceInUse means that another live member uses the same instance ID.
@@ -71,6 +73,8 @@ const (
 	ErrNotOwned Reason = "PARTITION_NOT_OWNED"
 	// ErrGroupNotFound means that the group has neither members nor committed offsets, or that the queue does not exist.
 	ErrGroupNotFound Reason = "GROUP_NOT_FOUND"
+	// ErrNothingToUndo means that the group has no saved offsets, or none for the requested change.
+	ErrNothingToUndo Reason = "NOTHING_TO_UNDO"
 	// ErrGroupNotEmpty means that the operation is not allowed while the group has members.
 	ErrGroupNotEmpty Reason = "GROUP_NOT_EMPTY"
 	// ErrGroupFull means that the group has reached the maximum number of members.

@@ -152,6 +152,7 @@ func (w *workload) expectations() []expectation {
 		expectSums("streamhouse_consumer_rebalances_total", map[string]float64{
 			`consumer_group="workers"`: 3, `consumer_group="billing"`: 0, `consumer_group="auditors"`: 0,
 		}),
+		expectSums("streamhouse_consumer_saved_offset_bytes", map[string]float64{`shard="0"`: 0}), // progress saves nothing
 		expectSums("streamhouse_consumer_lag_omitted_series", map[string]float64{"": 0}),
 		expectSums("streamhouse_partitions_led", map[string]float64{"": 3}),
 		expectSums("streamhouse_topic_size_bytes", sizes),

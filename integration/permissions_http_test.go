@@ -98,6 +98,8 @@ var routeProbes = map[string]routeProbe{
 	"GET /groups/{group}":                 {},
 	"DELETE /groups/{group}":              {},
 	"POST /groups/{group}/reset-plan":     {body: `{"topic":"{topic}","to":"end"}`, unaudited: true},
+	"GET /groups/{group}/undo-plan":       {before: []string{"DELETE /groups/{group}"}},
+	"POST /groups/{group}/undo":           {body: `{}`, before: []string{"DELETE /groups/{group}"}},
 	"GET /groups/{group}/offsets/{topic}": {},
 	"PUT /groups/{group}/offsets/{topic}": {body: `{"offsets":[{"partition":0,"offset":"0"}]}`, unaudited: true},
 

@@ -227,6 +227,13 @@ func grpcProbe(n *harness.Node, name string, m protoreflect.MethodDescriptor) pr
 		if m.Name() == "ListTransactions" { // the probes' transactional id is idle, so it matches no topic
 			require.NoError(t, parse(`"all":true`))
 		}
+		if m.Name() == "ResetOffsets" {
+			require.NoError(t, parse(`"group":"X","topics":[{"topic":"X","offsets":[{}]}]`))
+		}
+		if m.Name() == "UndoGroup" { // the topics that an undo checks are those of the saved offsets
+			_, err := n.DeleteGroup(callContext(t), &streamhousev1.DeleteGroupRequest{Group: probeResource})
+			require.NoError(t, err)
+		}
 		if m.Name() == "ListSubjects" { // an earlier probe may have deleted the subject
 			_, err := streamhousev1.NewSchemaServiceClient(n.Conn).RegisterSchema(callContext(t),
 				&streamhousev1.RegisterSchemaRequest{Subject: probeResource, Schema: &streamhousev1.Schema{Text: `"int"`}})

@@ -19,6 +19,7 @@ func newGroupRegistry(custody slots.Source) hosted.Machine {
 func newGroupCoordinator(s *Shard) hosted.Leader {
 	c := group.NewCoordinator(s.GroupLog(), s.cfg.Metadata.View, s.cfg.GroupOffsetsRetention, s.log)
 	c.SetInitialDelay(s.cfg.GroupInitialDelay)
+	c.SetUndoWindow(s.cfg.UndeleteWindow)
 	c.RecordEvents(s.cfg.Events)
 	c.UseMirrors(s.cfg.GroupSource, s.cfg.Metadata.Barrier)
 	return c

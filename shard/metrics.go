@@ -67,7 +67,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	m.transactions = newTransactionMetrics(reg, m)
 	if reg != nil {
-		reg.MustRegister(m.segments, newSizeCollector(&m.topics))
+		reg.MustRegister(m.segments, newSizeCollector(&m.topics), newSavedOffsetsCollector(m.transactions.leaders))
 	}
 	return m
 }

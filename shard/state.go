@@ -100,6 +100,7 @@ func (s *state) tick(timeMs int64) {
 	if !newMinute {
 		return
 	}
+	s.groups.ExpireSaved(timeMs)
 	for id, at := range s.dropped {
 		if timeMs-at > droppedRetentionMs {
 			delete(s.dropped, id)

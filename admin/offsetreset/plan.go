@@ -14,7 +14,7 @@ import (
 type Admin interface {
 	ListOffsets(ctx context.Context, topic string, at client.Position, partitions ...int32) (map[int32]int64, error)
 	CommittedOffsets(ctx context.Context, group, topic string, partitions ...int32) (map[int32]client.Committed, error)
-	CommitOffsets(ctx context.Context, group, topic string, offsets map[int32]client.Committed) error
+	ResetOffsets(ctx context.Context, group string, offsets map[client.TopicPartition]client.Committed) error
 }
 
 // Plan lists the new offsets of a consumer group for one topic.
@@ -39,6 +39,10 @@ func NewPlan(ctx context.Context, admin Admin, group, topic string, to client.Po
 	if err != nil {
 		return nil, err
 	}
+	return planTo(ctx, admin, group, topic, targets)
+}
+
+func planTo(ctx context.Context, admin Admin, group, topic string, targets map[int32]int64) (*Plan, error) {
 	committed, err := admin.CommittedOffsets(ctx, group, topic)
 	if err != nil {
 		return nil, err
@@ -74,11 +78,18 @@ func (p *Plan) Restrict(partition int32) bool {
 	return true
 }
 
-// Execute commits the new offsets. The cluster rejects the commit if the group has members.
-func (p *Plan) Execute(ctx context.Context, admin Admin) error {
-	offsets := make(map[int32]client.Committed, len(p.Moves))
-	for _, m := range p.Moves {
-		offsets[m.Partition] = client.Committed{Offset: m.To}
+// ChangesOffsets reports whether any new offset differs from the committed one.
+func (p *Plan) ChangesOffsets() bool {
+	return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.From == nil || *m.From != m.To })
+}
+
+// Execute atomically commits the new offsets of a group's plans. The cluster rejects them if the group has members.
+func Execute(ctx context.Context, admin Admin, group string, plans []*Plan) error {
+	offsets := make(map[client.TopicPartition]client.Committed)
+	for _, p := range plans {
+		for _, m := range p.Moves {
+			offsets[client.TopicPartition{Topic: p.Topic, Partition: m.Partition}] = client.Committed{Offset: m.To}
+		}
 	}
-	return admin.CommitOffsets(ctx, p.Group, p.Topic, offsets)
+	return admin.ResetOffsets(ctx, group, offsets)
 }

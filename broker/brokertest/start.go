@@ -50,6 +50,7 @@ func (c *Cluster) start(t *testing.T, number uint32, view *fsm.View) {
 		Budget: shard.NewBudget(dir, 1<<40, 0), Metrics: shard.NewMetrics(nil), Queues: &c.queues,
 		Settings: shard.Settings{
 			UploadBytes: 1, UploadInterval: never, CheckpointBytes: 1, TailBytes: 1 << 30, GroupInitialDelay: classic.DefaultInitialDelay,
+			UndeleteWindow: time.Hour,
 		},
 	})
 	require.NoError(t, err)

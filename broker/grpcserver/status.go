@@ -56,6 +56,7 @@ var reasonCodes = map[reason.Reason]codes.Code{
 	reason.FencedMemberEpoch:        codes.FailedPrecondition,
 	reason.InstanceIDInUse:          codes.FailedPrecondition,
 	reason.PartitionNotOwned:        codes.FailedPrecondition,
+	reason.NothingToUndo:            codes.NotFound,
 	reason.GroupNotFound:            codes.NotFound,
 	reason.GroupNotEmpty:            codes.FailedPrecondition,
 	reason.GroupFull:                codes.ResourceExhausted,

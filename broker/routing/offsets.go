@@ -18,11 +18,23 @@ func (t Target) CommitOffsets(ctx context.Context, group string, committer group
 	return err
 }
 
+// CommitExternal is like CommitOffsets for a client that is not a member; see group.Coordinator.CommitExternal.
+func (t Target) CommitExternal(ctx context.Context, name string, offsets []group.Offset, reset bool) (previous []group.Offset, err error) {
+	req := &nodev1.CommitOffsetsRequest{Shard: t.Shard, Group: name, Offsets: offsetsToProto(offsets), IsReset: reset}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.CommitOffsets, (*service).CommitOffsets)
+	return offsetsFromProto(res.GetPrevious()), err
+}
+
 // CommitOffsets implements nodev1.NodeServiceServer.
 func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRequest) (*nodev1.CommitOffsetsResponse, error) {
 	local, err := s.local(req.GetShard())
 	if err != nil {
 		return nil, err
+	}
+	if req.GetMemberId() == "" && req.GetCommitSequence() == 0 {
+		commit := group.ExternalCommit{Offsets: offsetsFromProto(req.GetOffsets()), Reset: req.GetIsReset()}
+		previous, err := local.GroupCoordinator().CommitExternal(ctx, req.GetGroup(), commit)
+		return &nodev1.CommitOffsetsResponse{Previous: offsetsToProto(previous)}, err
 	}
 	committer := group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()}
 	return &nodev1.CommitOffsetsResponse{}, local.GroupCoordinator().CommitOffsets(ctx, req.GetGroup(), committer, offsetsFromProto(req.GetOffsets()))

@@ -34,6 +34,7 @@ type Cluster struct {
 	topics         map[string]*topic
 	offsets        map[offsetKey]*streamhousev1.CommittedOffset
 	groups         map[string]*group
+	changes        map[string][]savedChange // by group, oldest first
 	nodes          []*Node
 	lastProducerID int64
 	transactions   map[string]*transactionalID
@@ -83,6 +84,7 @@ func New() *Cluster {
 		queues:         make(map[string]*queue),
 		cordoned:       make(map[string]bool),
 		undeleteWindow: time.Hour,
+		changes:        make(map[string][]savedChange),
 		nodeState: map[string]streamhousev1.NodeState{
 			"n1": streamhousev1.NodeState_NODE_STATE_ACTIVE,
 			"n2": streamhousev1.NodeState_NODE_STATE_ACTIVE,

@@ -347,6 +347,9 @@ func (n *Node) DescribeGroup(_ context.Context, r *streamhousev1.DescribeGroupRe
 		}
 	}
 	resp.Partitions = n.c.groupPartitionsLocked(r.GetGroup(), owners)
+	if changes := n.c.changes[r.GetGroup()]; len(changes) > 0 {
+		resp.Undoable = changes[len(changes)-1].info
+	}
 	return resp, nil
 }
 
@@ -405,10 +408,15 @@ func (n *Node) DeleteGroup(_ context.Context, r *streamhousev1.DeleteGroupReques
 		return nil, groupError(streamhousev1.ErrorReason_ERROR_REASON_GROUP_NOT_EMPTY, "the group has members")
 	}
 	delete(n.c.groups, r.GetGroup())
-	ofGroup := func(k offsetKey, _ *streamhousev1.CommittedOffset) bool { return k.group == r.GetGroup() }
-	maps.DeleteFunc(n.c.offsets, ofGroup)
 	for _, t := range n.c.trash {
-		maps.DeleteFunc(t.offsets, ofGroup)
+		maps.DeleteFunc(t.offsets, func(k offsetKey, _ *streamhousev1.CommittedOffset) bool { return k.group == r.GetGroup() })
 	}
+	deleted := make(groupOffsets)
+	for k := range n.c.offsets {
+		if k.group == r.GetGroup() {
+			deleted[topicPartition{k.topic, k.partition}] = nil
+		}
+	}
+	n.c.replaceOffsetsLocked(r.GetGroup(), streamhousev1.GroupAction_GROUP_ACTION_DELETE_GROUP, deleted)
 	return &streamhousev1.DeleteGroupResponse{}, nil
 }

@@ -35,6 +35,7 @@ type (
 		LagSeconds  *float64             `json:"lag_seconds"`
 		Members     []groupMemberJSON    `json:"members"`
 		Partitions  []groupPartitionJSON `json:"partitions"`
+		Undoable    *groupChangeJSON     `json:"undoable,omitempty"`
 	}
 	groupMemberJSON struct {
 		MemberID   string             `json:"member_id"`
@@ -66,7 +67,7 @@ func (a *app) groupCommand() *cobra.Command {
 		`Manage consumer groups, and show their members, partitions, committed offsets and lag.`,
 		`  streamhouse consume events --group billing --follow   # a member
   streamhouse group describe billing`,
-		a.groupList(), a.groupDescribe(), a.groupReset(), a.groupDelete()))
+		a.groupList(), a.groupDescribe(), a.groupReset(), a.groupUndo(), a.groupDelete()))
 }
 
 func (a *app) groupList() *cobra.Command {
@@ -118,6 +119,9 @@ high_watermark.`,
 			}
 			g := newGroupJSON(described)
 			if c.format == output.Table {
+				if described.Undoable != nil {
+					defer a.logf("%s", undoText(g.Group, *described.Undoable))
+				}
 				return a.writeGroup(g)
 			}
 			return output.Write(a.stdout, c.format, g, nil, []string{groupNameText(g.Group)})
@@ -129,6 +133,9 @@ func newGroupJSON(g client.Group) groupJSON {
 	j := groupJSON{
 		Group: g.Name, State: string(g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator, Lag: g.Lag(),
 		Members: make([]groupMemberJSON, 0, len(g.Members)), Partitions: make([]groupPartitionJSON, 0, len(g.Partitions)),
+	}
+	if g.Undoable != nil {
+		j.Undoable = new(newGroupChangeJSON(*g.Undoable))
 	}
 	if d, known := g.LagTime(); known {
 		j.LagSeconds = new(d.Seconds())
@@ -241,14 +248,18 @@ func (a *app) writeGroup(g groupJSON) error {
 
 func (a *app) groupDelete() *cobra.Command {
 	remove := func(admin *client.Admin, ctx context.Context, name string) error {
-		return pointToQueue(ctx, admin, "delete", name, admin.DeleteGroup(ctx, name))
+		if err := admin.DeleteGroup(ctx, name); err != nil {
+			return pointToQueue(ctx, admin, "delete", name, err)
+		}
+		a.noteUndo(ctx, admin, name, client.ActionDeleteGroup)
+		return nil
 	}
 	return a.deleteCommand(remove, &cobra.Command{
 		Use:   "delete GROUP",
 		Short: "Delete an empty group and its committed offsets",
 		Long: `Delete a group and its committed offsets. The group must have no members, so stop its
 consumers first. If the group is used again, "streamhouse consume" starts from the
-beginning.`,
+beginning. "streamhouse group undo" restores the offsets within --undelete-window.`,
 		Example: `  streamhouse group delete billing`,
 		Args:    exactArgs("GROUP"),
 	})

@@ -10,7 +10,7 @@ import (
 var destructiveLines = []string{
 	"topic delete t", "topic alter t --config retention.ms=1", "topic trim t --before end --execute",
 	"topic delete t --permanent --yes", "topic undelete t --replace --execute",
-	"group delete g", "group reset g --topic t --to end", "txn abort x",
+	"group delete g", "group reset g --topic t --to end", "group undo g", "txn abort x",
 	"queue delete q", "queue reset q --to end", "queue alter q --remove-topic t", "queue redrive q --skip-undeliverable",
 	"schema delete s", "schema delete s --permanent --yes",
 	"user delete u", "user alter u --disabled", "user password u", "token delete 1", "acl remove --user u --operation read --topic t",

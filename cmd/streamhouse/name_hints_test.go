@@ -208,7 +208,7 @@ func TestUnavailableLookupLeavesTimeForTheCommand(t *testing.T) {
 func TestFailedResetDoesNotClaimANewGroup(t *testing.T) {
 	s := newShell(t, "invoices")
 	s.node.Before = func(method string) error {
-		if method == "CommitOffset" {
+		if method == "ResetOffsets" {
 			return errors.New("broken")
 		}
 		return nil

@@ -79,8 +79,8 @@ func (f *schemaFileFlags) read(ctx context.Context, a *app, path string) (s clie
 
 // interruptible returns the result of read, unless ctx is done first. It then abandons the goroutine, because a blocked
 // read cannot be canceled.
-func interruptible(ctx context.Context, read func() (string, error)) (string, error) {
-	var text string
+func interruptible[T any](ctx context.Context, read func() (T, error)) (none T, _ error) {
+	var text T
 	done := make(chan error, 1)
 	go func() {
 		var err error
@@ -91,7 +91,7 @@ func interruptible(ctx context.Context, read func() (string, error)) (string, er
 	case err := <-done:
 		return text, err
 	case <-ctx.Done():
-		return "", ctx.Err()
+		return none, ctx.Err()
 	}
 }
 

@@ -30,6 +30,7 @@ DISPOSABLE = {
     "AlterTopicConfigs": {"topic": "altered"},
     "DeleteTopic": {"topic": "disposable"},
     "DeleteGroup": {"group": "disposable"},
+    "UndoGroup": {"group": "disposable"},
     "AlterQueue": {"queue": "altered-queue"},
     "DeleteQueue": {"queue": "disposable-queue"},
     "AlterSubject": {"subject": "altered-value"},

@@ -85,6 +85,7 @@ const (
 	AlreadySettled           Reason = 71
 	LockLost                 Reason = 72
 	TopicProtected           Reason = 73
+	NothingToUndo            Reason = 74
 )
 
 var names = map[Reason]string{
@@ -162,6 +163,7 @@ var names = map[Reason]string{
 	AlreadySettled:           "ALREADY_SETTLED",
 	LockLost:                 "LOCK_LOST",
 	TopicProtected:           "TOPIC_PROTECTED",
+	NothingToUndo:            "NOTHING_TO_UNDO",
 }
 
 // String returns the name that clients see, such as "TOPIC_NOT_FOUND".

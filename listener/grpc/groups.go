@@ -14,17 +14,30 @@ import (
 
 // CommitOffset implements streamhousev1.StreamHouseServiceServer.
 func (s *service) CommitOffset(ctx context.Context, req *streamhousev1.CommitOffsetRequest) (*streamhousev1.CommitOffsetResponse, error) {
-	partitions := make([]broker.PartitionCommit, len(req.GetOffsets()))
-	for i, o := range req.GetOffsets() {
+	return &streamhousev1.CommitOffsetResponse{}, s.broker.CommitOffsets(ctx, &broker.OffsetCommit{
+		Group:  req.GetGroup(),
+		Topics: []broker.TopicCommit{topicCommit(req.GetTopic(), req.GetOffsets())},
+		Member: group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()},
+	})
+}
+
+// ResetOffsets implements streamhousev1.StreamHouseServiceServer.
+func (s *service) ResetOffsets(ctx context.Context, req *streamhousev1.ResetOffsetsRequest) (*streamhousev1.ResetOffsetsResponse, error) {
+	commit := &broker.OffsetCommit{Group: req.GetGroup(), Reset: true}
+	for _, t := range req.GetTopics() {
+		commit.Topics = append(commit.Topics, topicCommit(t.GetTopic(), t.GetOffsets()))
+	}
+	return &streamhousev1.ResetOffsetsResponse{}, s.broker.CommitOffsets(ctx, commit)
+}
+
+func topicCommit(topic string, offsets []*streamhousev1.CommittedOffset) broker.TopicCommit {
+	partitions := make([]broker.PartitionCommit, len(offsets))
+	for i, o := range offsets {
 		partitions[i] = broker.PartitionCommit{
 			Partition: o.GetPartition(), Offset: group.Offset{PartitionID: o.GetPartitionId(), Offset: o.GetOffset(), Metadata: o.GetMetadata()},
 		}
 	}
-	return &streamhousev1.CommitOffsetResponse{}, s.broker.CommitOffsets(ctx, &broker.OffsetCommit{
-		Group:  req.GetGroup(),
-		Topics: []broker.TopicCommit{{Topic: req.GetTopic(), Partitions: partitions}},
-		Member: group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()},
-	})
+	return broker.TopicCommit{Topic: topic, Partitions: partitions}
 }
 
 // GetOffset implements streamhousev1.StreamHouseServiceServer.

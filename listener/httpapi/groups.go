@@ -58,6 +58,7 @@ type Group struct {
 	Members     []Member         `json:"members" doc:"The members."`
 	Partitions  []GroupPartition `json:"partitions" doc:"The partitions that the group consumes or has consumed, sorted by topic and number."`
 	Rebalances  []Rebalance      `json:"rebalances" doc:"The last rebalances since the coordinator took over the group, newest first."`
+	Undoable    *GroupChange     `json:"undoable,omitzero" doc:"The latest change to the offsets that can be undone. It is absent if there is none."`
 	Actions     []string         `json:"actions" enum:"reset,delete" doc:"What the caller may do with the group."`
 }
 
@@ -129,6 +130,7 @@ func (s *Server) registerGroups() {
 		Description: "The group must have no members.",
 	}, s.deleteGroup)
 	s.registerOffsets()
+	s.registerGroupUndo()
 }
 
 func (s *Server) listGroups(ctx context.Context, in *listGroupsInput) (*GroupList, error) {
@@ -187,6 +189,9 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 	out := &Group{
 		GroupMembership: newGroupMembership(g.Summary()), Trend: newTrend(total.Trend),
 		Epoch: g.Epoch, Coordinator: g.Coordinator, Shard: g.Shard, Lag: unlessNegative(total.Lag), LagSeconds: total.LagSeconds,
+	}
+	if g.Undoable != nil {
+		out.Undoable = new(newGroupChange(g.Undoable))
 	}
 	for _, m := range g.Members {
 		out.Members = append(out.Members, Member{

@@ -56,7 +56,8 @@ type OffsetsPath struct {
 type commitOffsetsInput struct {
 	OffsetsPath
 
-	Body GroupOffsets
+	Reset bool `query:"reset" doc:"Marks the commit as an operator's reset rather than a consumer's progress. The previous offsets are then always audited, and saved for an undo."`
+	Body  GroupOffsets
 }
 
 type planResetInput struct {
@@ -75,7 +76,7 @@ func (s *Server) registerOffsets() {
 	}, s.commitOffsets)
 	handle(s, route{
 		ID: "PlanReset", Method: http.MethodPost, Path: "/groups/{group}/reset-plan", Tag: "Groups", Summary: "Plan a reset of offsets",
-		Description: "This route changes nothing. To execute the plan, commit its offsets.",
+		Description: "This route changes nothing. To execute the plan, commit its offsets with reset=true.",
 	}, s.planReset)
 }
 
@@ -93,7 +94,8 @@ func (s *Server) commitOffsets(ctx context.Context, in *commitOffsetsInput) (*no
 	for i, o := range in.Body.Offsets {
 		partitions[i] = broker.PartitionCommit{Partition: o.Partition, Offset: group.Offset{Offset: int64(o.Offset), Metadata: o.Metadata}}
 	}
-	return nil, s.broker.CommitOffsets(ctx, &broker.OffsetCommit{Group: in.Group, Topics: []broker.TopicCommit{{Topic: in.Topic, Partitions: partitions}}})
+	topics := []broker.TopicCommit{{Topic: in.Topic, Partitions: partitions}}
+	return nil, s.broker.CommitOffsets(ctx, &broker.OffsetCommit{Group: in.Group, Topics: topics, Reset: in.Reset})
 }
 
 func checkResetTarget(to string, offset *Offset, timestampMs *int64) error {

@@ -59,6 +59,7 @@ type conn struct {
 	unresolved unresolvedBatches
 	lookups    failedLookups
 	elections  electionWait
+	admin      adminDetector
 	// shareSessions holds the sessions that end with this connection. It is guarded by shareSessions.mu of the server.
 	shareSessions map[*shareSession]struct{}
 

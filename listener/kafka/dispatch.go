@@ -52,6 +52,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 		return nil, badFrame("failed to decode request %s, version %d: %s", r.key.Name(), r.version, err)
 	}
 	ctx = c.elections.observe(ctx, req)
+	c.admin.observe(req)
 	if produce, ok := req.(*kmsg.ProduceRequest); ok {
 		rc.unresolved = &c.unresolved
 		if r.version >= produceByIDVersion {

@@ -53,6 +53,7 @@ func (c *requestContext) commitRequest(r *kmsg.OffsetCommitRequest) *broker.Offs
 	commit := &broker.OffsetCommit{
 		Group: r.Group, Topics: make([]broker.TopicCommit, len(r.Topics)), AllowPartial: true, SkipRangeCheck: true,
 		KafkaMember: &classic.MemberRef{MemberID: r.MemberID, InstanceID: stringOrEmpty(r.InstanceID), Generation: r.Generation},
+		Reset:       c.fromAdminClient(),
 	}
 	nowMs := time.Now().UnixMilli()
 	for i, t := range r.Topics {

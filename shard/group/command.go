@@ -8,7 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
-// Command is a change to a group. Exactly one of the fields from Heartbeat to Expire is set.
+// Command is a change to a group. Exactly one of the fields from Heartbeat to Undo is set.
 type Command struct {
 	Group     string
 	Heartbeat *Heartbeat
@@ -24,6 +24,7 @@ type Command struct {
 	// Copy holds offsets from the source of a mirror. It is applied by Registry.Copy.
 	Copy   *Copy
 	Expire *Expire
+	Undo   *Undo
 
 	// Native is set together with a Commit that is not from a Kafka client, and implies Commit.LimitGrowthOnly.
 	Native bool
@@ -33,6 +34,8 @@ type Command struct {
 	// DiscardPending may be set together with Delete or DeleteOffsets. It extends the deletion to the offsets of
 	// undecided transactions, which would otherwise restore what was deleted when they commit.
 	DiscardPending bool
+	// Save may be set together with Commit or DiscardPending, and is always set with Undo.
+	Save *Save
 }
 
 // Leave is the command that removes a member from its group; see Group.Leave.
@@ -49,7 +52,7 @@ type Delete struct{ UnchangedSinceMs int64 }
 
 // Encode returns the command in the format used in the log and between nodes.
 func (c *Command) Encode() ([]byte, error) {
-	out := &metav1.GroupCommand{Group: c.Group, KafkaRules: c.KafkaExpiry, DiscardPending: c.DiscardPending}
+	out := &metav1.GroupCommand{Group: c.Group, KafkaRules: c.KafkaExpiry, DiscardPending: c.DiscardPending, Save: c.Save.proto()}
 	switch {
 	case c.Heartbeat != nil:
 		h := c.Heartbeat
@@ -71,6 +74,9 @@ func (c *Command) Encode() ([]byte, error) {
 		out.Command = &metav1.GroupCommand_Commit{Commit: commitToProto(c.Commit)}
 	case c.Copy != nil:
 		out.Command = &metav1.GroupCommand_Copy{Copy: c.Copy.Proto()}
+	case c.Undo != nil:
+		u := c.Undo
+		out.Command = &metav1.GroupCommand_Undo{Undo: &metav1.GroupUndo{ChangeId: u.ChangeID, Revision: u.Revision, LogStarts: u.LogStarts}}
 	case c.Expire != nil:
 		e := c.Expire
 		out.Command = &metav1.GroupCommand_Expire{Expire: &metav1.GroupExpire{
@@ -86,7 +92,7 @@ func DecodeCommand(data []byte) (Command, error) {
 	if err := proto.Unmarshal(data, in); err != nil {
 		return Command{}, reason.Invalid("command", "failed to decode: %s", err)
 	}
-	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules(), DiscardPending: in.GetDiscardPending()}
+	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules(), DiscardPending: in.GetDiscardPending(), Save: saveFromProto(in.GetSave())}
 	switch cmd := in.GetCommand().(type) {
 	case *metav1.GroupCommand_Heartbeat:
 		h := cmd.Heartbeat
@@ -112,6 +118,11 @@ func DecodeCommand(data []byte) (Command, error) {
 		c.Commit, c.Native = &commit, true
 	case *metav1.GroupCommand_Copy:
 		c.Copy = new(CopyFromProto(cmd.Copy))
+	case *metav1.GroupCommand_Undo:
+		if c.Save == nil {
+			return Command{}, reason.Invalid("save", "must be set for an undo")
+		}
+		c.Undo = &Undo{ChangeID: cmd.Undo.GetChangeId(), Revision: cmd.Undo.GetRevision(), LogStarts: cmd.Undo.GetLogStarts()}
 	case *metav1.GroupCommand_Expire:
 		e := cmd.Expire
 		c.Expire = &Expire{
@@ -123,6 +134,9 @@ func DecodeCommand(data []byte) (Command, error) {
 	}
 	if c.Group == "" {
 		return Command{}, reason.Invalid("group", "must be set")
+	}
+	if c.Commit != nil {
+		c.Commit.save = c.Save
 	}
 	return c, nil
 }

@@ -44,6 +44,9 @@ type Commit struct {
 	// LimitGrowthOnly exempts the commit from the shard's limit on offsets unless it adds a partition, so that groups keep
 	// working in a full shard. It requires fsm.FeatureLevelSafeguards, and only Command.Encode preserves it.
 	LimitGrowthOnly bool
+
+	// save is set for a reset. The log has it as Command.Save.
+	save *Save
 }
 
 // Kind is the type of a log entry that changes groups (see docs/internals/format/shard-entry.md).

@@ -45,7 +45,9 @@ type Coordinator struct {
 	shares   sharemembers.Table
 	// retention is how long a group without members is kept. Zero keeps it forever.
 	retention time.Duration
-	logger    *slog.Logger
+	// undoWindow is how long replaced offsets are saved. Zero saves none.
+	undoWindow time.Duration
+	logger     *slog.Logger
 	// limitLoggedMs is the time of the last message from logLimit.
 	limitLoggedMs atomic.Int64
 	history       rebalanceHistory
@@ -125,6 +127,9 @@ func (c *Coordinator) RunGroup(ctx context.Context, cmd Command) (Result, error)
 	}
 	if cmd.Heartbeat == nil {
 		cmd.DiscardPending = cmd.Delete != nil && cmd.Delete.UnchangedSinceMs == 0 && c.discardsPending()
+		if cmd.Save = nil; cmd.DiscardPending { // a deletion on request, as opposed to an expiry
+			cmd.Save = c.newSave()
+		}
 		return c.propose(ctx, cmd)
 	}
 	if err := c.Admit(ctx, cmd.Group); err != nil {
@@ -269,7 +274,11 @@ func (c *Coordinator) remove(ctx context.Context, m knownMember) {
 // CommitOffsets atomically stores a group's offsets. A retry of an already stored commit is recognized by its sequence
 // and succeeds. The sequence is ignored while the cluster may contain nodes that do not support commit sequences.
 func (c *Coordinator) CommitOffsets(ctx context.Context, name string, by Committer, offsets []Offset) error {
-	commit := Commit{Group: name, Committer: by, Offsets: offsets}
+	return c.commitNative(ctx, Commit{Group: name, Committer: by, Offsets: offsets})
+}
+
+func (c *Coordinator) commitNative(ctx context.Context, commit Commit) error {
+	name, by := commit.Group, commit.Committer
 	if err := c.ready(name); err != nil {
 		return err // a previous leader's state may include members that have left
 	}
@@ -293,6 +302,10 @@ func (c *Coordinator) CommitOffsets(ctx context.Context, name string, by Committ
 // commit appends a commit to the log. The caller must have checked that this replica is ready.
 func (c *Coordinator) commit(ctx context.Context, commit Commit) error {
 	if err := commit.Check(); err != nil {
+		return err
+	}
+	if commit.save != nil {
+		_, err := c.propose(ctx, Command{Group: commit.Group, Commit: &commit, Native: true, Save: commit.save})
 		return err
 	}
 	kind, body := commit.Encode()

@@ -29,7 +29,11 @@ func MetadataFits(metadata string, level uint32) bool {
 
 // CommitKafka atomically stores the offsets of a Kafka client. For a member of the consumer protocol, by.Generation is
 // the member epoch. The caller must ensure that each offset's metadata is valid UTF-8 and passes MetadataFits.
-func (c *Coordinator) CommitKafka(ctx context.Context, name string, by classic.MemberRef, offsets []Offset) (err error) {
+func (c *Coordinator) CommitKafka(ctx context.Context, name string, by classic.MemberRef, offsets []Offset) error {
+	return c.commitKafka(ctx, name, by, offsets, nil)
+}
+
+func (c *Coordinator) commitKafka(ctx context.Context, name string, by classic.MemberRef, offsets []Offset, save *Save) (err error) {
 	defer func() { c.logLimit(name, err) }()
 	if err := c.checkKafkaWrite(name); err != nil {
 		return err
@@ -47,7 +51,8 @@ func (c *Coordinator) CommitKafka(ctx context.Context, name string, by classic.M
 	if err := c.checkNameBudget(name, offsets); err != nil {
 		return err
 	}
-	_, err = c.propose(ctx, Command{Group: name, Commit: &Commit{Committer: committer, Offsets: offsets, LimitGrowthOnly: c.limitsGrowthOnly()}})
+	commit := &Commit{Committer: committer, Offsets: offsets, LimitGrowthOnly: c.limitsGrowthOnly()}
+	_, err = c.propose(ctx, Command{Group: name, Commit: commit, Save: save})
 	return err
 }
 
@@ -161,6 +166,6 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, name string, ids []uint
 	if c.view().FeatureLevel() < fsm.FeatureLevelClassicGroups {
 		return ErrFeatureLevel
 	}
-	_, err := c.propose(ctx, Command{Group: name, DeleteOffsets: ids, DiscardPending: c.discardsPending()})
+	_, err := c.propose(ctx, Command{Group: name, DeleteOffsets: ids, DiscardPending: c.discardsPending(), Save: c.newSave()})
 	return err
 }

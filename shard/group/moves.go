@@ -38,9 +38,17 @@ func (r *Registry) Adopt(source hosted.Machine, p *hosted.Part, dropped func(par
 			deleted[o.PartitionID] = dropped(o.PartitionID)
 		}
 	}
+	for _, changes := range from.saved {
+		for _, c := range changes {
+			for id := range c.offsets {
+				deleted[id] = dropped(id)
+			}
+		}
+	}
 	from.Drop(deleted)
 	r.Release(p)
 	r.include(from, &p.Slots)
+	r.evictSaved()
 }
 
 // include adds the groups that from has in some slots, without copying them.
@@ -50,6 +58,11 @@ func (r *Registry) include(from *Registry, set *slots.Set) {
 			r.groups[name] = g
 			r.offsets += len(g.offsets)
 			r.updateSize(Size{}, g)
+		}
+	}
+	for name, changes := range from.saved {
+		if set.Has(name) {
+			r.editSaved(name, func(changeList) changeList { return changes })
 		}
 	}
 	for name, commits := range from.pending {
@@ -69,6 +82,11 @@ func (r *Registry) Release(p *hosted.Part) {
 			r.offsets -= len(g.offsets)
 			r.size = r.size.Sub(g.membership.Size())
 			delete(r.groups, name)
+		}
+	}
+	for name := range r.saved {
+		if p.Slots.Has(name) {
+			r.deleteSaved(name)
 		}
 	}
 	for name, commits := range r.pending {

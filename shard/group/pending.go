@@ -175,7 +175,10 @@ func (r *Registry) EndPending(timeMs int64, name string, ref txn.Ref, commit boo
 
 // deleteWithPending deletes an empty group with its committed and pending offsets. As in Kafka, a group that has only
 // pending offsets can be deleted too.
-func (r *Registry) deleteWithPending(name string) error {
+func (r *Registry) deleteWithPending(name string, save *Save) error {
+	if g := r.groups[name]; g != nil && g.empty() {
+		r.saveExisting(name, ActionDeleteGroup, nil, save)
+	}
 	unstable := r.Unstable(name)
 	if r.Has(name) || len(unstable) == 0 {
 		if err := r.delete(name, 0); err != nil {

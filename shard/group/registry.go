@@ -47,6 +47,9 @@ type Registry struct {
 	// group need not exist.
 	pending        map[string][]PendingCommit
 	pendingOffsets int // total across all groups
+	// saved holds the offsets from before the recent changes, by group. The group need not exist.
+	saved      map[string]changeList
+	savedBytes int // total across all groups
 	// restoring is the group whose topics and members Restore is reading.
 	restoring *metav1.ShardGroup
 }
@@ -66,6 +69,8 @@ type groupEntry struct {
 	kafkaExpiry bool
 	emptiedMs   int64
 	mirror      MirrorState
+	// resetMs is when the offsets were first reset since members last committed, or 0. Older offsets are the members'.
+	resetMs int64
 }
 
 type committedOffset struct {
@@ -84,7 +89,7 @@ func (c committedOffset) export(id uint64) Offset {
 
 // NewRegistry returns a registry without groups.
 func NewRegistry() *Registry {
-	return &Registry{groups: make(map[string]*groupEntry), pending: make(map[string][]PendingCommit)}
+	return &Registry{groups: make(map[string]*groupEntry), pending: make(map[string][]PendingCommit), saved: make(map[string]changeList)}
 }
 
 // empty reports whether the group has no members.
@@ -143,14 +148,19 @@ func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
 	case c.Expire != nil:
 		r.expire(c.Group, c.Expire)
 		return Result{}, nil
+	case c.Undo != nil:
+		return Result{}, r.undo(timeMs, c.Group, c.Undo, c.Save)
 	case c.DeleteOffsets != nil:
+		if len(c.DeleteOffsets) > 0 {
+			r.saveExisting(c.Group, ActionDeleteOffsets, c.DeleteOffsets, c.Save)
+		}
 		r.deleteOffsets(c.Group, c.DeleteOffsets)
 		if c.DiscardPending {
 			r.discardPending(c.Group, c.DeleteOffsets)
 		}
 		return Result{}, nil
 	case c.DiscardPending:
-		return Result{}, r.deleteWithPending(c.Group)
+		return Result{}, r.deleteWithPending(c.Group, c.Save)
 	default:
 		return Result{}, r.delete(c.Group, c.Delete.UnchangedSinceMs)
 	}
@@ -305,6 +315,9 @@ func (r *Registry) Commit(timeMs int64, c *Commit, dropped func(partitionID uint
 	case g == nil && len(r.groups) >= maxGroups:
 		return ErrTooManyGroups
 	}
+	if c.save != nil {
+		r.save(c.Group, ActionReset, partitionIDs(c.Offsets), c.save)
+	}
 	r.store(timeMs, c, r.pending[c.Group])
 	return nil
 }
@@ -319,6 +332,7 @@ func (r *Registry) store(timeMs int64, c *Commit, older []PendingCommit) {
 	g.noteUsed(timeMs)
 	g.setKafkaExpiry(c.Kafka && g.acceptsKafkaExpiry(), g.changedMs)
 	g.changedMs = timeMs
+	g.noteCommit(timeMs, c.save != nil)
 	before := len(g.offsets)
 	for _, o := range c.Offsets {
 		g.offsets[o.PartitionID] = committedOffset{
@@ -356,8 +370,9 @@ func (g *groupEntry) checkCommit(c *Commit) (duplicate bool, err error) {
 	return false, nil
 }
 
-// Drop implements hosted.Machine. It deletes the committed and pending offsets of the partitions.
+// Drop implements hosted.Machine. It deletes the committed, pending and saved offsets of the partitions.
 func (r *Registry) Drop(deleted map[uint64]bool) {
+	r.dropSaved(deleted)
 	for _, commits := range r.pending {
 		r.removePending(commits, deleted)
 	}

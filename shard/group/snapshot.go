@@ -24,11 +24,11 @@ func (r *Registry) Items(p *hosted.Part) (items []*metav1.ShardSnapshotItem) {
 	for _, commit := range part.Pending() {
 		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_PendingCommit{PendingCommit: commit.Proto()}})
 	}
-	return items
+	return append(items, part.savedItems()...)
 }
 
-// OffsetItems returns the committed offsets of all groups. It omits the members, but records whether each group has had
-// any, and its mirror state.
+// OffsetItems returns the committed offsets of all groups. It omits the saved offsets and the members, but records
+// whether each group has had members, and its mirror state.
 func (r *Registry) OffsetItems() []*metav1.ShardSnapshotItem {
 	var items []*metav1.ShardSnapshotItem
 	for _, name := range r.Names() {
@@ -59,6 +59,7 @@ func memberItems(name string, g *groupEntry) []*metav1.ShardSnapshotItem {
 	state := g.state()
 	header := stateToProto(name, g.changedMs, &state)
 	header.KafkaRules, header.EmptiedMs, header.Mirror = g.kafkaExpiry, g.emptiedMs, g.mirror.proto()
+	header.ResetMs = g.resetMs
 	topics, members := header.GetTopics(), header.GetMembers()
 	header.Topics, header.Members = nil, nil
 	items := []*metav1.ShardSnapshotItem{{Item: &metav1.ShardSnapshotItem_Group{Group: header}}}
@@ -108,6 +109,8 @@ func (r *Registry) Restore(item *metav1.ShardSnapshotItem) (ok bool, err error) 
 	case *metav1.ShardSnapshotItem_PendingCommit:
 		r.appendPending(PendingCommitFromProto(it.PendingCommit))
 		return true, nil
+	case *metav1.ShardSnapshotItem_SavedOffsets:
+		return true, r.restoreSaved(it.SavedOffsets)
 	default:
 		return false, nil
 	}
@@ -125,6 +128,7 @@ func (r *Registry) startRestoring(item *metav1.ShardGroup) error {
 	}
 	g := r.getOrCreate(name, item.GetChangedMs())
 	g.kafkaExpiry, g.emptiedMs, g.mirror = item.GetKafkaRules(), item.GetEmptiedMs(), mirrorStateFromProto(item.GetMirror())
+	g.resetMs = item.GetResetMs()
 	r.restoring = item
 	return nil
 }

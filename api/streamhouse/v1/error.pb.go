@@ -180,6 +180,8 @@ const (
 	ErrorReason_ERROR_REASON_LOCK_LOST ErrorReason = 72
 	// FAILED_PRECONDITION: the topic has deletion.protection.enable, and the request could delete it or its records.
 	ErrorReason_ERROR_REASON_TOPIC_PROTECTED ErrorReason = 73
+	// NOT_FOUND: the consumer group has no saved offsets, or none for the requested change.
+	ErrorReason_ERROR_REASON_NOTHING_TO_UNDO ErrorReason = 74
 )
 
 // Enum value maps for ErrorReason.
@@ -259,6 +261,7 @@ var (
 		71: "ERROR_REASON_ALREADY_SETTLED",
 		72: "ERROR_REASON_LOCK_LOST",
 		73: "ERROR_REASON_TOPIC_PROTECTED",
+		74: "ERROR_REASON_NOTHING_TO_UNDO",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                 0,
@@ -335,6 +338,7 @@ var (
 		"ERROR_REASON_ALREADY_SETTLED":             71,
 		"ERROR_REASON_LOCK_LOST":                   72,
 		"ERROR_REASON_TOPIC_PROTECTED":             73,
+		"ERROR_REASON_NOTHING_TO_UNDO":             74,
 	}
 )
 
@@ -449,7 +453,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xfa\x13\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\x9c\x14\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -525,7 +529,8 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\x17ERROR_REASON_QUEUE_FULL\x10F\x12 \n" +
 	"\x1cERROR_REASON_ALREADY_SETTLED\x10G\x12\x1a\n" +
 	"\x16ERROR_REASON_LOCK_LOST\x10H\x12 \n" +
-	"\x1cERROR_REASON_TOPIC_PROTECTED\x10IBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\x1cERROR_REASON_TOPIC_PROTECTED\x10I\x12 \n" +
+	"\x1cERROR_REASON_NOTHING_TO_UNDO\x10JBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

@@ -280,6 +280,149 @@ func (*CommitOffsetResponse) Descriptor() ([]byte, []int) {
 	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{2}
 }
 
+// ResetOffsetsRequest contains new offsets of a consumer group for several topics, at most 10,000 in total.
+type ResetOffsetsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Topics        []*TopicOffsets        `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetOffsetsRequest) Reset() {
+	*x = ResetOffsetsRequest{}
+	mi := &file_streamhouse_v1_group_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetOffsetsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetOffsetsRequest) ProtoMessage() {}
+
+func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_group_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetOffsetsRequest.ProtoReflect.Descriptor instead.
+func (*ResetOffsetsRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ResetOffsetsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ResetOffsetsRequest) GetTopics() []*TopicOffsets {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+// TopicOffsets lists offsets in partitions of one topic.
+type TopicOffsets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Offsets       []*CommittedOffset     `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicOffsets) Reset() {
+	*x = TopicOffsets{}
+	mi := &file_streamhouse_v1_group_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicOffsets) ProtoMessage() {}
+
+func (x *TopicOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_group_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicOffsets.ProtoReflect.Descriptor instead.
+func (*TopicOffsets) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TopicOffsets) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TopicOffsets) GetOffsets() []*CommittedOffset {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+// ResetOffsetsResponse is empty.
+type ResetOffsetsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetOffsetsResponse) Reset() {
+	*x = ResetOffsetsResponse{}
+	mi := &file_streamhouse_v1_group_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetOffsetsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetOffsetsResponse) ProtoMessage() {}
+
+func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_group_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetOffsetsResponse.ProtoReflect.Descriptor instead.
+func (*ResetOffsetsResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{5}
+}
+
 // GetOffsetRequest selects committed offsets of a consumer group.
 type GetOffsetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -293,7 +436,7 @@ type GetOffsetRequest struct {
 
 func (x *GetOffsetRequest) Reset() {
 	*x = GetOffsetRequest{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -305,7 +448,7 @@ func (x *GetOffsetRequest) String() string {
 func (*GetOffsetRequest) ProtoMessage() {}
 
 func (x *GetOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -318,7 +461,7 @@ func (x *GetOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOffsetRequest.ProtoReflect.Descriptor instead.
 func (*GetOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetOffsetRequest) GetGroup() string {
@@ -353,7 +496,7 @@ type GetOffsetResponse struct {
 
 func (x *GetOffsetResponse) Reset() {
 	*x = GetOffsetResponse{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -365,7 +508,7 @@ func (x *GetOffsetResponse) String() string {
 func (*GetOffsetResponse) ProtoMessage() {}
 
 func (x *GetOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -378,7 +521,7 @@ func (x *GetOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOffsetResponse.ProtoReflect.Descriptor instead.
 func (*GetOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetOffsetResponse) GetOffsets() []*CommittedOffset {
@@ -402,7 +545,7 @@ type TopicPartitions struct {
 
 func (x *TopicPartitions) Reset() {
 	*x = TopicPartitions{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -414,7 +557,7 @@ func (x *TopicPartitions) String() string {
 func (*TopicPartitions) ProtoMessage() {}
 
 func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -427,7 +570,7 @@ func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartitions.ProtoReflect.Descriptor instead.
 func (*TopicPartitions) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TopicPartitions) GetTopic() string {
@@ -482,7 +625,7 @@ type GroupHeartbeatRequest struct {
 
 func (x *GroupHeartbeatRequest) Reset() {
 	*x = GroupHeartbeatRequest{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +637,7 @@ func (x *GroupHeartbeatRequest) String() string {
 func (*GroupHeartbeatRequest) ProtoMessage() {}
 
 func (x *GroupHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +650,7 @@ func (x *GroupHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GroupHeartbeatRequest) GetGroup() string {
@@ -596,7 +739,7 @@ type GroupHeartbeatResponse struct {
 
 func (x *GroupHeartbeatResponse) Reset() {
 	*x = GroupHeartbeatResponse{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +751,7 @@ func (x *GroupHeartbeatResponse) String() string {
 func (*GroupHeartbeatResponse) ProtoMessage() {}
 
 func (x *GroupHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +764,7 @@ func (x *GroupHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GroupHeartbeatResponse) GetMemberEpoch() int32 {
@@ -661,7 +804,7 @@ type LeaveGroupRequest struct {
 
 func (x *LeaveGroupRequest) Reset() {
 	*x = LeaveGroupRequest{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +816,7 @@ func (x *LeaveGroupRequest) String() string {
 func (*LeaveGroupRequest) ProtoMessage() {}
 
 func (x *LeaveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +829,7 @@ func (x *LeaveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveGroupRequest.ProtoReflect.Descriptor instead.
 func (*LeaveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LeaveGroupRequest) GetGroup() string {
@@ -726,7 +869,7 @@ type LeaveGroupResponse struct {
 
 func (x *LeaveGroupResponse) Reset() {
 	*x = LeaveGroupResponse{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +881,7 @@ func (x *LeaveGroupResponse) String() string {
 func (*LeaveGroupResponse) ProtoMessage() {}
 
 func (x *LeaveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +894,7 @@ func (x *LeaveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveGroupResponse.ProtoReflect.Descriptor instead.
 func (*LeaveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 // ListGroupsRequest is the request for ListGroups.
@@ -763,7 +906,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +918,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +931,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 // ListGroupsResponse lists consumer groups.
@@ -802,7 +945,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +957,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +970,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupListing {
@@ -852,7 +995,7 @@ type GroupListing struct {
 
 func (x *GroupListing) Reset() {
 	*x = GroupListing{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +1007,7 @@ func (x *GroupListing) String() string {
 func (*GroupListing) ProtoMessage() {}
 
 func (x *GroupListing) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +1020,7 @@ func (x *GroupListing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupListing.ProtoReflect.Descriptor instead.
 func (*GroupListing) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupListing) GetGroup() string {
@@ -918,7 +1061,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1073,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1086,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DescribeGroupRequest) GetGroup() string {
@@ -968,14 +1111,16 @@ type DescribeGroupResponse struct {
 	Members []*GroupMember `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
 	// Every partition of the topics that the group subscribes to or has committed offsets for, sorted by topic and
 	// number. For a group that never had members, only the partitions with a committed offset are listed.
-	Partitions    []*GroupPartition `protobuf:"bytes,7,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*GroupPartition `protobuf:"bytes,7,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// The latest change to the offsets that UndoGroup can revert. It is absent if there is none.
+	Undoable      *GroupChange `protobuf:"bytes,8,opt,name=undoable,proto3" json:"undoable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1132,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1145,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DescribeGroupResponse) GetGroup() string {
@@ -1052,6 +1197,13 @@ func (x *DescribeGroupResponse) GetPartitions() []*GroupPartition {
 	return nil
 }
 
+func (x *DescribeGroupResponse) GetUndoable() *GroupChange {
+	if x != nil {
+		return x.Undoable
+	}
+	return nil
+}
+
 // GroupMember describes a member of a consumer group.
 type GroupMember struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1076,7 +1228,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1240,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1253,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupMember) GetMemberId() string {
@@ -1196,7 +1348,7 @@ type GroupPartition struct {
 
 func (x *GroupPartition) Reset() {
 	*x = GroupPartition{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1360,7 @@ func (x *GroupPartition) String() string {
 func (*GroupPartition) ProtoMessage() {}
 
 func (x *GroupPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1373,7 @@ func (x *GroupPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartition.ProtoReflect.Descriptor instead.
 func (*GroupPartition) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GroupPartition) GetTopic() string {
@@ -1304,7 +1456,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1468,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1481,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteGroupRequest) GetGroup() string {
@@ -1348,7 +1500,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_streamhouse_v1_group_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1512,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_group_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_group_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,14 +1525,14 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_v1_group_proto_rawDescGZIP(), []int{21}
 }
 
 var File_streamhouse_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1astreamhouse/v1/group.proto\x12\x0estreamhouse.v1\"\xe5\x01\n" +
+	"\x1astreamhouse/v1/group.proto\x12\x0estreamhouse.v1\x1a\x1fstreamhouse/v1/group_undo.proto\"\xe5\x01\n" +
 	"\x13CommitOffsetRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x129\n" +
@@ -1393,7 +1545,14 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
 	"\bmetadata\x18\x03 \x01(\tR\bmetadata\x12!\n" +
 	"\fpartition_id\x18\x04 \x01(\x04R\vpartitionId\"\x16\n" +
-	"\x14CommitOffsetResponse\"^\n" +
+	"\x14CommitOffsetResponse\"a\n" +
+	"\x13ResetOffsetsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x124\n" +
+	"\x06topics\x18\x02 \x03(\v2\x1c.streamhouse.v1.TopicOffsetsR\x06topics\"_\n" +
+	"\fTopicOffsets\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x129\n" +
+	"\aoffsets\x18\x02 \x03(\v2\x1f.streamhouse.v1.CommittedOffsetR\aoffsets\"\x16\n" +
+	"\x14ResetOffsetsResponse\"^\n" +
 	"\x10GetOffsetRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1e\n" +
@@ -1440,7 +1599,7 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\amembers\x18\x03 \x01(\x05R\amembers\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\rR\x05shard\",\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xa4\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xdd\x02\n" +
 	"\x15DescribeGroupResponse\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x120\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1a.streamhouse.v1.GroupStateR\x05state\x12\x14\n" +
@@ -1450,7 +1609,8 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x03(\v2\x1b.streamhouse.v1.GroupMemberR\amembers\x12>\n" +
 	"\n" +
 	"partitions\x18\a \x03(\v2\x1e.streamhouse.v1.GroupPartitionR\n" +
-	"partitions\"\xd2\x02\n" +
+	"partitions\x127\n" +
+	"\bundoable\x18\b \x01(\v2\x1b.streamhouse.v1.GroupChangeR\bundoable\"\xd2\x02\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -1501,46 +1661,53 @@ func file_streamhouse_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_streamhouse_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_streamhouse_v1_group_proto_goTypes = []any{
 	(GroupState)(0),                // 0: streamhouse.v1.GroupState
 	(*CommitOffsetRequest)(nil),    // 1: streamhouse.v1.CommitOffsetRequest
 	(*CommittedOffset)(nil),        // 2: streamhouse.v1.CommittedOffset
 	(*CommitOffsetResponse)(nil),   // 3: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetRequest)(nil),       // 4: streamhouse.v1.GetOffsetRequest
-	(*GetOffsetResponse)(nil),      // 5: streamhouse.v1.GetOffsetResponse
-	(*TopicPartitions)(nil),        // 6: streamhouse.v1.TopicPartitions
-	(*GroupHeartbeatRequest)(nil),  // 7: streamhouse.v1.GroupHeartbeatRequest
-	(*GroupHeartbeatResponse)(nil), // 8: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupRequest)(nil),      // 9: streamhouse.v1.LeaveGroupRequest
-	(*LeaveGroupResponse)(nil),     // 10: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsRequest)(nil),      // 11: streamhouse.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),     // 12: streamhouse.v1.ListGroupsResponse
-	(*GroupListing)(nil),           // 13: streamhouse.v1.GroupListing
-	(*DescribeGroupRequest)(nil),   // 14: streamhouse.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),  // 15: streamhouse.v1.DescribeGroupResponse
-	(*GroupMember)(nil),            // 16: streamhouse.v1.GroupMember
-	(*GroupPartition)(nil),         // 17: streamhouse.v1.GroupPartition
-	(*DeleteGroupRequest)(nil),     // 18: streamhouse.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),    // 19: streamhouse.v1.DeleteGroupResponse
+	(*ResetOffsetsRequest)(nil),    // 4: streamhouse.v1.ResetOffsetsRequest
+	(*TopicOffsets)(nil),           // 5: streamhouse.v1.TopicOffsets
+	(*ResetOffsetsResponse)(nil),   // 6: streamhouse.v1.ResetOffsetsResponse
+	(*GetOffsetRequest)(nil),       // 7: streamhouse.v1.GetOffsetRequest
+	(*GetOffsetResponse)(nil),      // 8: streamhouse.v1.GetOffsetResponse
+	(*TopicPartitions)(nil),        // 9: streamhouse.v1.TopicPartitions
+	(*GroupHeartbeatRequest)(nil),  // 10: streamhouse.v1.GroupHeartbeatRequest
+	(*GroupHeartbeatResponse)(nil), // 11: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupRequest)(nil),      // 12: streamhouse.v1.LeaveGroupRequest
+	(*LeaveGroupResponse)(nil),     // 13: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsRequest)(nil),      // 14: streamhouse.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),     // 15: streamhouse.v1.ListGroupsResponse
+	(*GroupListing)(nil),           // 16: streamhouse.v1.GroupListing
+	(*DescribeGroupRequest)(nil),   // 17: streamhouse.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),  // 18: streamhouse.v1.DescribeGroupResponse
+	(*GroupMember)(nil),            // 19: streamhouse.v1.GroupMember
+	(*GroupPartition)(nil),         // 20: streamhouse.v1.GroupPartition
+	(*DeleteGroupRequest)(nil),     // 21: streamhouse.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),    // 22: streamhouse.v1.DeleteGroupResponse
+	(*GroupChange)(nil),            // 23: streamhouse.v1.GroupChange
 }
 var file_streamhouse_v1_group_proto_depIdxs = []int32{
 	2,  // 0: streamhouse.v1.CommitOffsetRequest.offsets:type_name -> streamhouse.v1.CommittedOffset
-	2,  // 1: streamhouse.v1.GetOffsetResponse.offsets:type_name -> streamhouse.v1.CommittedOffset
-	6,  // 2: streamhouse.v1.GroupHeartbeatRequest.owned:type_name -> streamhouse.v1.TopicPartitions
-	6,  // 3: streamhouse.v1.GroupHeartbeatResponse.assigned:type_name -> streamhouse.v1.TopicPartitions
-	13, // 4: streamhouse.v1.ListGroupsResponse.groups:type_name -> streamhouse.v1.GroupListing
-	0,  // 5: streamhouse.v1.GroupListing.state:type_name -> streamhouse.v1.GroupState
-	0,  // 6: streamhouse.v1.DescribeGroupResponse.state:type_name -> streamhouse.v1.GroupState
-	16, // 7: streamhouse.v1.DescribeGroupResponse.members:type_name -> streamhouse.v1.GroupMember
-	17, // 8: streamhouse.v1.DescribeGroupResponse.partitions:type_name -> streamhouse.v1.GroupPartition
-	6,  // 9: streamhouse.v1.GroupMember.assigned:type_name -> streamhouse.v1.TopicPartitions
-	6,  // 10: streamhouse.v1.GroupMember.revoking:type_name -> streamhouse.v1.TopicPartitions
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 1: streamhouse.v1.ResetOffsetsRequest.topics:type_name -> streamhouse.v1.TopicOffsets
+	2,  // 2: streamhouse.v1.TopicOffsets.offsets:type_name -> streamhouse.v1.CommittedOffset
+	2,  // 3: streamhouse.v1.GetOffsetResponse.offsets:type_name -> streamhouse.v1.CommittedOffset
+	9,  // 4: streamhouse.v1.GroupHeartbeatRequest.owned:type_name -> streamhouse.v1.TopicPartitions
+	9,  // 5: streamhouse.v1.GroupHeartbeatResponse.assigned:type_name -> streamhouse.v1.TopicPartitions
+	16, // 6: streamhouse.v1.ListGroupsResponse.groups:type_name -> streamhouse.v1.GroupListing
+	0,  // 7: streamhouse.v1.GroupListing.state:type_name -> streamhouse.v1.GroupState
+	0,  // 8: streamhouse.v1.DescribeGroupResponse.state:type_name -> streamhouse.v1.GroupState
+	19, // 9: streamhouse.v1.DescribeGroupResponse.members:type_name -> streamhouse.v1.GroupMember
+	20, // 10: streamhouse.v1.DescribeGroupResponse.partitions:type_name -> streamhouse.v1.GroupPartition
+	23, // 11: streamhouse.v1.DescribeGroupResponse.undoable:type_name -> streamhouse.v1.GroupChange
+	9,  // 12: streamhouse.v1.GroupMember.assigned:type_name -> streamhouse.v1.TopicPartitions
+	9,  // 13: streamhouse.v1.GroupMember.revoking:type_name -> streamhouse.v1.TopicPartitions
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_group_proto_init() }
@@ -1548,14 +1715,15 @@ func file_streamhouse_v1_group_proto_init() {
 	if File_streamhouse_v1_group_proto != nil {
 		return
 	}
-	file_streamhouse_v1_group_proto_msgTypes[16].OneofWrappers = []any{}
+	file_streamhouse_v1_group_undo_proto_init()
+	file_streamhouse_v1_group_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_group_proto_rawDesc), len(file_streamhouse_v1_group_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

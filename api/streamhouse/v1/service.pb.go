@@ -24,7 +24,7 @@ var File_streamhouse_v1_service_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto\x1a\x1dstreamhouse/v1/undelete.proto2\x88\x17\n" +
+	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1fstreamhouse/v1/group_undo.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto\x1a\x1dstreamhouse/v1/undelete.proto2\x93\x19\n" +
 	"\x12StreamHouseService\x12V\n" +
 	"\vCreateTopic\x12\".streamhouse.v1.CreateTopicRequest\x1a#.streamhouse.v1.CreateTopicResponse\x12M\n" +
 	"\bGetTopic\x12\x1f.streamhouse.v1.GetTopicRequest\x1a .streamhouse.v1.GetTopicResponse\x12S\n" +
@@ -57,7 +57,10 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
 	"ListGroups\x12!.streamhouse.v1.ListGroupsRequest\x1a\".streamhouse.v1.ListGroupsResponse\x12\\\n" +
 	"\rDescribeGroup\x12$.streamhouse.v1.DescribeGroupRequest\x1a%.streamhouse.v1.DescribeGroupResponse\x12V\n" +
-	"\vDeleteGroup\x12\".streamhouse.v1.DeleteGroupRequest\x1a#.streamhouse.v1.DeleteGroupResponse\x12e\n" +
+	"\vDeleteGroup\x12\".streamhouse.v1.DeleteGroupRequest\x1a#.streamhouse.v1.DeleteGroupResponse\x12Y\n" +
+	"\fResetOffsets\x12#.streamhouse.v1.ResetOffsetsRequest\x1a$.streamhouse.v1.ResetOffsetsResponse\x12\\\n" +
+	"\rPlanGroupUndo\x12$.streamhouse.v1.PlanGroupUndoRequest\x1a%.streamhouse.v1.PlanGroupUndoResponse\x12P\n" +
+	"\tUndoGroup\x12 .streamhouse.v1.UndoGroupRequest\x1a!.streamhouse.v1.UndoGroupResponse\x12e\n" +
 	"\x10ListTransactions\x12'.streamhouse.v1.ListTransactionsRequest\x1a(.streamhouse.v1.ListTransactionsResponse\x12n\n" +
 	"\x13DescribeTransaction\x12*.streamhouse.v1.DescribeTransactionRequest\x1a+.streamhouse.v1.DescribeTransactionResponse\x12e\n" +
 	"\x10AbortTransaction\x12'.streamhouse.v1.AbortTransactionRequest\x1a(.streamhouse.v1.AbortTransactionResponse2\xc5\a\n" +
@@ -103,60 +106,66 @@ var file_streamhouse_v1_service_proto_goTypes = []any{
 	(*ListGroupsRequest)(nil),              // 25: streamhouse.v1.ListGroupsRequest
 	(*DescribeGroupRequest)(nil),           // 26: streamhouse.v1.DescribeGroupRequest
 	(*DeleteGroupRequest)(nil),             // 27: streamhouse.v1.DeleteGroupRequest
-	(*ListTransactionsRequest)(nil),        // 28: streamhouse.v1.ListTransactionsRequest
-	(*DescribeTransactionRequest)(nil),     // 29: streamhouse.v1.DescribeTransactionRequest
-	(*AbortTransactionRequest)(nil),        // 30: streamhouse.v1.AbortTransactionRequest
-	(*GetClusterStatusRequest)(nil),        // 31: streamhouse.v1.GetClusterStatusRequest
-	(*ListClusterEventsRequest)(nil),       // 32: streamhouse.v1.ListClusterEventsRequest
-	(*GetClusterStorageRequest)(nil),       // 33: streamhouse.v1.GetClusterStorageRequest
-	(*DrainNodeRequest)(nil),               // 34: streamhouse.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),             // 35: streamhouse.v1.UndrainNodeRequest
-	(*CordonNodeRequest)(nil),              // 36: streamhouse.v1.CordonNodeRequest
-	(*UncordonNodeRequest)(nil),            // 37: streamhouse.v1.UncordonNodeRequest
-	(*DecommissionNodeRequest)(nil),        // 38: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),          // 39: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),             // 40: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),            // 41: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),               // 42: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),             // 43: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),             // 44: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),            // 45: streamhouse.v1.DeleteTopicResponse
-	(*DeleteTopicPermanentlyResponse)(nil), // 46: streamhouse.v1.DeleteTopicPermanentlyResponse
-	(*ListDeletedTopicsResponse)(nil),      // 47: streamhouse.v1.ListDeletedTopicsResponse
-	(*UndeleteTopicResponse)(nil),          // 48: streamhouse.v1.UndeleteTopicResponse
-	(*TrimTopicResponse)(nil),              // 49: streamhouse.v1.TrimTopicResponse
-	(*InitProducerResponse)(nil),           // 50: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),                // 51: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),           // 52: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil),   // 53: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceConditionalResponse)(nil),     // 54: streamhouse.v1.ProduceConditionalResponse
-	(*ProduceStreamResponse)(nil),          // 55: streamhouse.v1.ProduceStreamResponse
-	(*InitTransactionsResponse)(nil),       // 56: streamhouse.v1.InitTransactionsResponse
-	(*CommitTransactionResponse)(nil),      // 57: streamhouse.v1.CommitTransactionResponse
-	(*ConsumeResponse)(nil),                // 58: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil),   // 59: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),          // 60: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),            // 61: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),           // 62: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),              // 63: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),         // 64: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),             // 65: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),             // 66: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),          // 67: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),            // 68: streamhouse.v1.DeleteGroupResponse
-	(*ListTransactionsResponse)(nil),       // 69: streamhouse.v1.ListTransactionsResponse
-	(*DescribeTransactionResponse)(nil),    // 70: streamhouse.v1.DescribeTransactionResponse
-	(*AbortTransactionResponse)(nil),       // 71: streamhouse.v1.AbortTransactionResponse
-	(*GetClusterStatusResponse)(nil),       // 72: streamhouse.v1.GetClusterStatusResponse
-	(*ListClusterEventsResponse)(nil),      // 73: streamhouse.v1.ListClusterEventsResponse
-	(*GetClusterStorageResponse)(nil),      // 74: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),              // 75: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),            // 76: streamhouse.v1.UndrainNodeResponse
-	(*CordonNodeResponse)(nil),             // 77: streamhouse.v1.CordonNodeResponse
-	(*UncordonNodeResponse)(nil),           // 78: streamhouse.v1.UncordonNodeResponse
-	(*DecommissionNodeResponse)(nil),       // 79: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),         // 80: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),            // 81: streamhouse.v1.HoldUpgradeResponse
+	(*ResetOffsetsRequest)(nil),            // 28: streamhouse.v1.ResetOffsetsRequest
+	(*PlanGroupUndoRequest)(nil),           // 29: streamhouse.v1.PlanGroupUndoRequest
+	(*UndoGroupRequest)(nil),               // 30: streamhouse.v1.UndoGroupRequest
+	(*ListTransactionsRequest)(nil),        // 31: streamhouse.v1.ListTransactionsRequest
+	(*DescribeTransactionRequest)(nil),     // 32: streamhouse.v1.DescribeTransactionRequest
+	(*AbortTransactionRequest)(nil),        // 33: streamhouse.v1.AbortTransactionRequest
+	(*GetClusterStatusRequest)(nil),        // 34: streamhouse.v1.GetClusterStatusRequest
+	(*ListClusterEventsRequest)(nil),       // 35: streamhouse.v1.ListClusterEventsRequest
+	(*GetClusterStorageRequest)(nil),       // 36: streamhouse.v1.GetClusterStorageRequest
+	(*DrainNodeRequest)(nil),               // 37: streamhouse.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),             // 38: streamhouse.v1.UndrainNodeRequest
+	(*CordonNodeRequest)(nil),              // 39: streamhouse.v1.CordonNodeRequest
+	(*UncordonNodeRequest)(nil),            // 40: streamhouse.v1.UncordonNodeRequest
+	(*DecommissionNodeRequest)(nil),        // 41: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),          // 42: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),             // 43: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),            // 44: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),               // 45: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),             // 46: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),             // 47: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),            // 48: streamhouse.v1.DeleteTopicResponse
+	(*DeleteTopicPermanentlyResponse)(nil), // 49: streamhouse.v1.DeleteTopicPermanentlyResponse
+	(*ListDeletedTopicsResponse)(nil),      // 50: streamhouse.v1.ListDeletedTopicsResponse
+	(*UndeleteTopicResponse)(nil),          // 51: streamhouse.v1.UndeleteTopicResponse
+	(*TrimTopicResponse)(nil),              // 52: streamhouse.v1.TrimTopicResponse
+	(*InitProducerResponse)(nil),           // 53: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),                // 54: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),           // 55: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil),   // 56: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceConditionalResponse)(nil),     // 57: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamResponse)(nil),          // 58: streamhouse.v1.ProduceStreamResponse
+	(*InitTransactionsResponse)(nil),       // 59: streamhouse.v1.InitTransactionsResponse
+	(*CommitTransactionResponse)(nil),      // 60: streamhouse.v1.CommitTransactionResponse
+	(*ConsumeResponse)(nil),                // 61: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil),   // 62: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),          // 63: streamhouse.v1.ConsumeStreamResponse
+	(*ListOffsetsResponse)(nil),            // 64: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),           // 65: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),              // 66: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),         // 67: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),             // 68: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),             // 69: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),          // 70: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),            // 71: streamhouse.v1.DeleteGroupResponse
+	(*ResetOffsetsResponse)(nil),           // 72: streamhouse.v1.ResetOffsetsResponse
+	(*PlanGroupUndoResponse)(nil),          // 73: streamhouse.v1.PlanGroupUndoResponse
+	(*UndoGroupResponse)(nil),              // 74: streamhouse.v1.UndoGroupResponse
+	(*ListTransactionsResponse)(nil),       // 75: streamhouse.v1.ListTransactionsResponse
+	(*DescribeTransactionResponse)(nil),    // 76: streamhouse.v1.DescribeTransactionResponse
+	(*AbortTransactionResponse)(nil),       // 77: streamhouse.v1.AbortTransactionResponse
+	(*GetClusterStatusResponse)(nil),       // 78: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),      // 79: streamhouse.v1.ListClusterEventsResponse
+	(*GetClusterStorageResponse)(nil),      // 80: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),              // 81: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),            // 82: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeResponse)(nil),             // 83: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeResponse)(nil),           // 84: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeResponse)(nil),       // 85: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),         // 86: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),            // 87: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -187,62 +196,68 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	25, // 25: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
 	26, // 26: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
 	27, // 27: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
-	28, // 28: streamhouse.v1.StreamHouseService.ListTransactions:input_type -> streamhouse.v1.ListTransactionsRequest
-	29, // 29: streamhouse.v1.StreamHouseService.DescribeTransaction:input_type -> streamhouse.v1.DescribeTransactionRequest
-	30, // 30: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
-	31, // 31: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
-	32, // 32: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
-	33, // 33: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
-	34, // 34: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
-	35, // 35: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	36, // 36: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
-	37, // 37: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
-	38, // 38: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	39, // 39: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	40, // 40: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	41, // 41: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	42, // 42: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	43, // 43: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	44, // 44: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	45, // 45: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	46, // 46: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:output_type -> streamhouse.v1.DeleteTopicPermanentlyResponse
-	47, // 47: streamhouse.v1.StreamHouseService.ListDeletedTopics:output_type -> streamhouse.v1.ListDeletedTopicsResponse
-	48, // 48: streamhouse.v1.StreamHouseService.UndeleteTopic:output_type -> streamhouse.v1.UndeleteTopicResponse
-	49, // 49: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
-	50, // 50: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	51, // 51: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	52, // 52: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	53, // 53: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	54, // 54: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
-	55, // 55: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	56, // 56: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
-	57, // 57: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
-	58, // 58: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	59, // 59: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	60, // 60: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	61, // 61: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	62, // 62: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	63, // 63: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	64, // 64: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	65, // 65: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	66, // 66: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	67, // 67: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	68, // 68: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	69, // 69: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
-	70, // 70: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
-	71, // 71: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
-	72, // 72: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	73, // 73: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
-	74, // 74: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	75, // 75: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	76, // 76: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	77, // 77: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
-	78, // 78: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
-	79, // 79: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	80, // 80: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	81, // 81: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	41, // [41:82] is the sub-list for method output_type
-	0,  // [0:41] is the sub-list for method input_type
+	28, // 28: streamhouse.v1.StreamHouseService.ResetOffsets:input_type -> streamhouse.v1.ResetOffsetsRequest
+	29, // 29: streamhouse.v1.StreamHouseService.PlanGroupUndo:input_type -> streamhouse.v1.PlanGroupUndoRequest
+	30, // 30: streamhouse.v1.StreamHouseService.UndoGroup:input_type -> streamhouse.v1.UndoGroupRequest
+	31, // 31: streamhouse.v1.StreamHouseService.ListTransactions:input_type -> streamhouse.v1.ListTransactionsRequest
+	32, // 32: streamhouse.v1.StreamHouseService.DescribeTransaction:input_type -> streamhouse.v1.DescribeTransactionRequest
+	33, // 33: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
+	34, // 34: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
+	35, // 35: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
+	36, // 36: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
+	37, // 37: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
+	38, // 38: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
+	39, // 39: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
+	40, // 40: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
+	41, // 41: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	42, // 42: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	43, // 43: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	44, // 44: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	45, // 45: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	46, // 46: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	47, // 47: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	48, // 48: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	49, // 49: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:output_type -> streamhouse.v1.DeleteTopicPermanentlyResponse
+	50, // 50: streamhouse.v1.StreamHouseService.ListDeletedTopics:output_type -> streamhouse.v1.ListDeletedTopicsResponse
+	51, // 51: streamhouse.v1.StreamHouseService.UndeleteTopic:output_type -> streamhouse.v1.UndeleteTopicResponse
+	52, // 52: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
+	53, // 53: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	54, // 54: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	55, // 55: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	56, // 56: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	57, // 57: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
+	58, // 58: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	59, // 59: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
+	60, // 60: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
+	61, // 61: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	62, // 62: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	63, // 63: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	64, // 64: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	65, // 65: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	66, // 66: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	67, // 67: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	68, // 68: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	69, // 69: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	70, // 70: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	71, // 71: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	72, // 72: streamhouse.v1.StreamHouseService.ResetOffsets:output_type -> streamhouse.v1.ResetOffsetsResponse
+	73, // 73: streamhouse.v1.StreamHouseService.PlanGroupUndo:output_type -> streamhouse.v1.PlanGroupUndoResponse
+	74, // 74: streamhouse.v1.StreamHouseService.UndoGroup:output_type -> streamhouse.v1.UndoGroupResponse
+	75, // 75: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
+	76, // 76: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
+	77, // 77: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
+	78, // 78: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	79, // 79: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	80, // 80: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	81, // 81: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	82, // 82: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	83, // 83: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
+	84, // 84: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
+	85, // 85: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	86, // 86: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	87, // 87: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	44, // [44:88] is the sub-list for method output_type
+	0,  // [0:44] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -256,6 +271,7 @@ func file_streamhouse_v1_service_proto_init() {
 	file_streamhouse_v1_cluster_proto_init()
 	file_streamhouse_v1_consume_proto_init()
 	file_streamhouse_v1_group_proto_init()
+	file_streamhouse_v1_group_undo_proto_init()
 	file_streamhouse_v1_produce_proto_init()
 	file_streamhouse_v1_topic_proto_init()
 	file_streamhouse_v1_transaction_proto_init()

@@ -47,6 +47,9 @@ const (
 	StreamHouseService_ListGroups_FullMethodName             = "/streamhouse.v1.StreamHouseService/ListGroups"
 	StreamHouseService_DescribeGroup_FullMethodName          = "/streamhouse.v1.StreamHouseService/DescribeGroup"
 	StreamHouseService_DeleteGroup_FullMethodName            = "/streamhouse.v1.StreamHouseService/DeleteGroup"
+	StreamHouseService_ResetOffsets_FullMethodName           = "/streamhouse.v1.StreamHouseService/ResetOffsets"
+	StreamHouseService_PlanGroupUndo_FullMethodName          = "/streamhouse.v1.StreamHouseService/PlanGroupUndo"
+	StreamHouseService_UndoGroup_FullMethodName              = "/streamhouse.v1.StreamHouseService/UndoGroup"
 	StreamHouseService_ListTransactions_FullMethodName       = "/streamhouse.v1.StreamHouseService/ListTransactions"
 	StreamHouseService_DescribeTransaction_FullMethodName    = "/streamhouse.v1.StreamHouseService/DescribeTransaction"
 	StreamHouseService_AbortTransaction_FullMethodName       = "/streamhouse.v1.StreamHouseService/AbortTransaction"
@@ -127,6 +130,14 @@ type StreamHouseServiceClient interface {
 	// DeleteGroup deletes a consumer group and its committed offsets. It fails with GROUP_NOT_EMPTY if the group has
 	// members.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
+	// ResetOffsets atomically sets a consumer group's offsets for several topics on behalf of an operator. It audits the
+	// previous offsets, and saves them for UndoGroup. It fails with GROUP_NOT_EMPTY if the group has members.
+	ResetOffsets(ctx context.Context, in *ResetOffsetsRequest, opts ...grpc.CallOption) (*ResetOffsetsResponse, error)
+	// PlanGroupUndo returns the offsets that UndoGroup would restore, or fails with NOTHING_TO_UNDO. It changes nothing.
+	PlanGroupUndo(ctx context.Context, in *PlanGroupUndoRequest, opts ...grpc.CallOption) (*PlanGroupUndoResponse, error)
+	// UndoGroup atomically restores the offsets that a consumer group had before a reset or a deletion. It fails with
+	// GROUP_NOT_EMPTY if the group has members.
+	UndoGroup(ctx context.Context, in *UndoGroupRequest, opts ...grpc.CallOption) (*UndoGroupResponse, error)
 	// ListTransactions returns the unfinished transactions whose transactional IDs the caller is allowed to describe.
 	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
 	// DescribeTransaction returns the state of a transactional ID. It fails with TRANSACTION_NOT_FOUND if the ID does not
@@ -437,6 +448,36 @@ func (c *streamHouseServiceClient) DeleteGroup(ctx context.Context, in *DeleteGr
 	return out, nil
 }
 
+func (c *streamHouseServiceClient) ResetOffsets(ctx context.Context, in *ResetOffsetsRequest, opts ...grpc.CallOption) (*ResetOffsetsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResetOffsetsResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_ResetOffsets_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) PlanGroupUndo(ctx context.Context, in *PlanGroupUndoRequest, opts ...grpc.CallOption) (*PlanGroupUndoResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlanGroupUndoResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_PlanGroupUndo_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) UndoGroup(ctx context.Context, in *UndoGroupRequest, opts ...grpc.CallOption) (*UndoGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UndoGroupResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_UndoGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *streamHouseServiceClient) ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListTransactionsResponse)
@@ -542,6 +583,14 @@ type StreamHouseServiceServer interface {
 	// DeleteGroup deletes a consumer group and its committed offsets. It fails with GROUP_NOT_EMPTY if the group has
 	// members.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)
+	// ResetOffsets atomically sets a consumer group's offsets for several topics on behalf of an operator. It audits the
+	// previous offsets, and saves them for UndoGroup. It fails with GROUP_NOT_EMPTY if the group has members.
+	ResetOffsets(context.Context, *ResetOffsetsRequest) (*ResetOffsetsResponse, error)
+	// PlanGroupUndo returns the offsets that UndoGroup would restore, or fails with NOTHING_TO_UNDO. It changes nothing.
+	PlanGroupUndo(context.Context, *PlanGroupUndoRequest) (*PlanGroupUndoResponse, error)
+	// UndoGroup atomically restores the offsets that a consumer group had before a reset or a deletion. It fails with
+	// GROUP_NOT_EMPTY if the group has members.
+	UndoGroup(context.Context, *UndoGroupRequest) (*UndoGroupResponse, error)
 	// ListTransactions returns the unfinished transactions whose transactional IDs the caller is allowed to describe.
 	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
 	// DescribeTransaction returns the state of a transactional ID. It fails with TRANSACTION_NOT_FOUND if the ID does not
@@ -643,6 +692,15 @@ func (UnimplementedStreamHouseServiceServer) DescribeGroup(context.Context, *Des
 }
 func (UnimplementedStreamHouseServiceServer) DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteGroup not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) ResetOffsets(context.Context, *ResetOffsetsRequest) (*ResetOffsetsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetOffsets not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) PlanGroupUndo(context.Context, *PlanGroupUndoRequest) (*PlanGroupUndoResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanGroupUndo not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) UndoGroup(context.Context, *UndoGroupRequest) (*UndoGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UndoGroup not implemented")
 }
 func (UnimplementedStreamHouseServiceServer) ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTransactions not implemented")
@@ -1160,6 +1218,60 @@ func _StreamHouseService_DeleteGroup_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _StreamHouseService_ResetOffsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetOffsetsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).ResetOffsets(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_ResetOffsets_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).ResetOffsets(ctx, req.(*ResetOffsetsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_PlanGroupUndo_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanGroupUndoRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).PlanGroupUndo(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_PlanGroupUndo_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).PlanGroupUndo(ctx, req.(*PlanGroupUndoRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_UndoGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UndoGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).UndoGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_UndoGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).UndoGroup(ctx, req.(*UndoGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _StreamHouseService_ListTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListTransactionsRequest)
 	if err := dec(in); err != nil {
@@ -1324,6 +1436,18 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteGroup",
 			Handler:    _StreamHouseService_DeleteGroup_Handler,
+		},
+		{
+			MethodName: "ResetOffsets",
+			Handler:    _StreamHouseService_ResetOffsets_Handler,
+		},
+		{
+			MethodName: "PlanGroupUndo",
+			Handler:    _StreamHouseService_PlanGroupUndo_Handler,
+		},
+		{
+			MethodName: "UndoGroup",
+			Handler:    _StreamHouseService_UndoGroup_Handler,
 		},
 		{
 			MethodName: "ListTransactions",

@@ -36,14 +36,17 @@ type GroupCommand struct {
 	//	*GroupCommand_Expire
 	//	*GroupCommand_NativeCommit
 	//	*GroupCommand_Copy
+	//	*GroupCommand_Undo
 	Command isGroupCommand_Command `protobuf_oneof:"command"`
 	// If true, the group and its offsets expire by Kafka's rules. It is set only together with classic, and only at
 	// feature level 8 or above.
 	KafkaRules bool `protobuf:"varint,9,opt,name=kafka_rules,json=kafkaRules,proto3" json:"kafka_rules,omitempty"`
 	// If true, delete and forget also discard the offsets of undecided transactions. Requires feature level 13.
 	DiscardPending bool `protobuf:"varint,10,opt,name=discard_pending,json=discardPending,proto3" json:"discard_pending,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// May be set together with a commit or discard_pending. Requires feature level 19.
+	Save          *GroupSave `protobuf:"bytes,14,opt,name=save,proto3" json:"save,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupCommand) Reset() {
@@ -171,6 +174,15 @@ func (x *GroupCommand) GetCopy() *GroupCopy {
 	return nil
 }
 
+func (x *GroupCommand) GetUndo() *GroupUndo {
+	if x != nil {
+		if x, ok := x.Command.(*GroupCommand_Undo); ok {
+			return x.Undo
+		}
+	}
+	return nil
+}
+
 func (x *GroupCommand) GetKafkaRules() bool {
 	if x != nil {
 		return x.KafkaRules
@@ -183,6 +195,13 @@ func (x *GroupCommand) GetDiscardPending() bool {
 		return x.DiscardPending
 	}
 	return false
+}
+
+func (x *GroupCommand) GetSave() *GroupSave {
+	if x != nil {
+		return x.Save
+	}
+	return nil
 }
 
 type isGroupCommand_Command interface {
@@ -231,6 +250,11 @@ type GroupCommand_Copy struct {
 	Copy *GroupCopy `protobuf:"bytes,12,opt,name=copy,proto3,oneof"`
 }
 
+type GroupCommand_Undo struct {
+	// Restores saved offsets. It is always set together with save. Requires feature level 19.
+	Undo *GroupUndo `protobuf:"bytes,13,opt,name=undo,proto3,oneof"`
+}
+
 func (*GroupCommand_Heartbeat) isGroupCommand_Command() {}
 
 func (*GroupCommand_Leave) isGroupCommand_Command() {}
@@ -248,6 +272,8 @@ func (*GroupCommand_Expire) isGroupCommand_Command() {}
 func (*GroupCommand_NativeCommit) isGroupCommand_Command() {}
 
 func (*GroupCommand_Copy) isGroupCommand_Command() {}
+
+func (*GroupCommand_Undo) isGroupCommand_Command() {}
 
 // GroupKafkaCommit atomically stores the offsets of a Kafka client.
 type GroupKafkaCommit struct {
@@ -1336,7 +1362,9 @@ type ShardGroup struct {
 	// When the last member left. Set only with kafka_rules.
 	EmptiedMs int64 `protobuf:"varint,9,opt,name=emptied_ms,json=emptiedMs,proto3" json:"emptied_ms,omitempty"`
 	// Set only at feature level 14 or above.
-	Mirror        *GroupMirrorState `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Mirror *GroupMirrorState `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// When the offsets were first reset since members last committed. Set only at feature level 19 or above.
+	ResetMs       int64 `protobuf:"varint,11,opt,name=reset_ms,json=resetMs,proto3" json:"reset_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1439,6 +1467,13 @@ func (x *ShardGroup) GetMirror() *GroupMirrorState {
 		return x.Mirror
 	}
 	return nil
+}
+
+func (x *ShardGroup) GetResetMs() int64 {
+	if x != nil {
+		return x.ResetMs
+	}
+	return 0
 }
 
 // ShardGroupMember is the replicated state of one member. It refers to partitions by ID.
@@ -1565,7 +1600,7 @@ var File_streamhouse_meta_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\"\xb0\x05\n" +
+	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\x1a$streamhouse/meta/v1/group_undo.proto\"\x9a\x06\n" +
 	"\fGroupCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12C\n" +
 	"\theartbeat\x18\x02 \x01(\v2#.streamhouse.meta.v1.GroupHeartbeatH\x00R\theartbeat\x127\n" +
@@ -1576,11 +1611,13 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x06commit\x18\a \x01(\v2%.streamhouse.meta.v1.GroupKafkaCommitH\x00R\x06commit\x12:\n" +
 	"\x06expire\x18\b \x01(\v2 .streamhouse.meta.v1.GroupExpireH\x00R\x06expire\x12M\n" +
 	"\rnative_commit\x18\v \x01(\v2&.streamhouse.meta.v1.GroupNativeCommitH\x00R\fnativeCommit\x124\n" +
-	"\x04copy\x18\f \x01(\v2\x1e.streamhouse.meta.v1.GroupCopyH\x00R\x04copy\x12\x1f\n" +
+	"\x04copy\x18\f \x01(\v2\x1e.streamhouse.meta.v1.GroupCopyH\x00R\x04copy\x124\n" +
+	"\x04undo\x18\r \x01(\v2\x1e.streamhouse.meta.v1.GroupUndoH\x00R\x04undo\x12\x1f\n" +
 	"\vkafka_rules\x18\t \x01(\bR\n" +
 	"kafkaRules\x12'\n" +
 	"\x0fdiscard_pending\x18\n" +
-	" \x01(\bR\x0ediscardPendingB\t\n" +
+	" \x01(\bR\x0ediscardPending\x122\n" +
+	"\x04save\x18\x0e \x01(\v2\x1e.streamhouse.meta.v1.GroupSaveR\x04saveB\t\n" +
 	"\acommand\"\xbf\x01\n" +
 	"\x10GroupKafkaCommit\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12!\n" +
@@ -1673,7 +1710,7 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x12\n" +
 	"\x04away\x18\x03 \x01(\bR\x04away\";\n" +
 	"\vGroupDelete\x12,\n" +
-	"\x12unchanged_since_ms\x18\x01 \x01(\x03R\x10unchangedSinceMs\"\xa5\x03\n" +
+	"\x12unchanged_since_ms\x18\x01 \x01(\x03R\x10unchangedSinceMs\"\xc0\x03\n" +
 	"\n" +
 	"ShardGroup\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
@@ -1689,7 +1726,8 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"emptied_ms\x18\t \x01(\x03R\temptiedMs\x12=\n" +
 	"\x06mirror\x18\n" +
-	" \x01(\v2%.streamhouse.meta.v1.GroupMirrorStateR\x06mirror\"\xdf\x02\n" +
+	" \x01(\v2%.streamhouse.meta.v1.GroupMirrorStateR\x06mirror\x12\x19\n" +
+	"\breset_ms\x18\v \x01(\x03R\aresetMs\"\xdf\x02\n" +
 	"\x10ShardGroupMember\x128\n" +
 	"\x04spec\x18\x01 \x01(\v2$.streamhouse.meta.v1.GroupMemberSpecR\x04spec\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x03R\bsequence\x12\x14\n" +
@@ -1735,6 +1773,8 @@ var file_streamhouse_meta_v1_group_proto_goTypes = []any{
 	(*GroupDelete)(nil),       // 15: streamhouse.meta.v1.GroupDelete
 	(*ShardGroup)(nil),        // 16: streamhouse.meta.v1.ShardGroup
 	(*ShardGroupMember)(nil),  // 17: streamhouse.meta.v1.ShardGroupMember
+	(*GroupUndo)(nil),         // 18: streamhouse.meta.v1.GroupUndo
+	(*GroupSave)(nil),         // 19: streamhouse.meta.v1.GroupSave
 }
 var file_streamhouse_meta_v1_group_proto_depIdxs = []int32{
 	11, // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
@@ -1746,23 +1786,25 @@ var file_streamhouse_meta_v1_group_proto_depIdxs = []int32{
 	6,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
 	2,  // 7: streamhouse.meta.v1.GroupCommand.native_commit:type_name -> streamhouse.meta.v1.GroupNativeCommit
 	3,  // 8: streamhouse.meta.v1.GroupCommand.copy:type_name -> streamhouse.meta.v1.GroupCopy
-	5,  // 9: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	4,  // 10: streamhouse.meta.v1.GroupCopy.state:type_name -> streamhouse.meta.v1.GroupMirrorState
-	5,  // 11: streamhouse.meta.v1.GroupCopy.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	9,  // 12: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
-	10, // 13: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
-	12, // 14: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	13, // 15: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	13, // 16: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	17, // 17: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
-	8,  // 18: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	4,  // 19: streamhouse.meta.v1.ShardGroup.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
-	12, // 20: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	18, // 9: streamhouse.meta.v1.GroupCommand.undo:type_name -> streamhouse.meta.v1.GroupUndo
+	19, // 10: streamhouse.meta.v1.GroupCommand.save:type_name -> streamhouse.meta.v1.GroupSave
+	5,  // 11: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	4,  // 12: streamhouse.meta.v1.GroupCopy.state:type_name -> streamhouse.meta.v1.GroupMirrorState
+	5,  // 13: streamhouse.meta.v1.GroupCopy.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	9,  // 14: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
+	10, // 15: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
+	12, // 16: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	13, // 17: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	13, // 18: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	17, // 19: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
+	8,  // 20: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	4,  // 21: streamhouse.meta.v1.ShardGroup.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
+	12, // 22: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_group_proto_init() }
@@ -1770,6 +1812,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 	if File_streamhouse_meta_v1_group_proto != nil {
 		return
 	}
+	file_streamhouse_meta_v1_group_undo_proto_init()
 	file_streamhouse_meta_v1_group_proto_msgTypes[0].OneofWrappers = []any{
 		(*GroupCommand_Heartbeat)(nil),
 		(*GroupCommand_Leave)(nil),
@@ -1780,6 +1823,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 		(*GroupCommand_Expire)(nil),
 		(*GroupCommand_NativeCommit)(nil),
 		(*GroupCommand_Copy)(nil),
+		(*GroupCommand_Undo)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -46,6 +46,7 @@ type ShardSnapshotItem struct {
 	//	*ShardSnapshotItem_Slot
 	//	*ShardSnapshotItem_Transfer
 	//	*ShardSnapshotItem_SharePartition
+	//	*ShardSnapshotItem_SavedOffsets
 	Item          isShardSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -259,6 +260,15 @@ func (x *ShardSnapshotItem) GetSharePartition() *ShardSharePartition {
 	return nil
 }
 
+func (x *ShardSnapshotItem) GetSavedOffsets() *ShardSavedOffsets {
+	if x != nil {
+		if x, ok := x.Item.(*ShardSnapshotItem_SavedOffsets); ok {
+			return x.SavedOffsets
+		}
+	}
+	return nil
+}
+
 type isShardSnapshotItem_Item interface {
 	isShardSnapshotItem_Item()
 }
@@ -348,6 +358,11 @@ type ShardSnapshotItem_SharePartition struct {
 	SharePartition *ShardSharePartition `protobuf:"bytes,19,opt,name=share_partition,json=sharePartition,proto3,oneof"`
 }
 
+type ShardSnapshotItem_SavedOffsets struct {
+	// This item exists from feature level 19.
+	SavedOffsets *ShardSavedOffsets `protobuf:"bytes,20,opt,name=saved_offsets,json=savedOffsets,proto3,oneof"`
+}
+
 func (*ShardSnapshotItem_Header) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_Partition) isShardSnapshotItem_Item() {}
@@ -385,6 +400,8 @@ func (*ShardSnapshotItem_Slot) isShardSnapshotItem_Item() {}
 func (*ShardSnapshotItem_Transfer) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_SharePartition) isShardSnapshotItem_Item() {}
+
+func (*ShardSnapshotItem_SavedOffsets) isShardSnapshotItem_Item() {}
 
 // ShardLog starts a replica's index of its own Raft log. Other replicas cannot use the index, because their logs cover
 // different ranges and may have held different uncommitted entries.
@@ -1327,8 +1344,7 @@ var File_streamhouse_meta_v1_shard_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a)streamhouse/meta/v1/share_partition.proto\x1a%streamhouse/meta/v1/transaction.proto\"\xbf\n" +
-	"\n" +
+	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a$streamhouse/meta/v1/group_undo.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a)streamhouse/meta/v1/share_partition.proto\x1a%streamhouse/meta/v1/transaction.proto\"\x8e\v\n" +
 	"\x11ShardSnapshotItem\x12B\n" +
 	"\x06header\x18\x01 \x01(\v2(.streamhouse.meta.v1.ShardSnapshotHeaderH\x00R\x06header\x12C\n" +
 	"\tpartition\x18\x02 \x01(\v2#.streamhouse.meta.v1.ShardPartitionH\x00R\tpartition\x12@\n" +
@@ -1351,7 +1367,8 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\x05fence\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.ShardFenceH\x00R\x05fence\x124\n" +
 	"\x04slot\x18\x11 \x01(\v2\x1e.streamhouse.meta.v1.ShardSlotH\x00R\x04slot\x12@\n" +
 	"\btransfer\x18\x12 \x01(\v2\".streamhouse.meta.v1.ShardTransferH\x00R\btransfer\x12S\n" +
-	"\x0fshare_partition\x18\x13 \x01(\v2(.streamhouse.meta.v1.ShardSharePartitionH\x00R\x0esharePartitionB\x06\n" +
+	"\x0fshare_partition\x18\x13 \x01(\v2(.streamhouse.meta.v1.ShardSharePartitionH\x00R\x0esharePartition\x12M\n" +
+	"\rsaved_offsets\x18\x14 \x01(\v2&.streamhouse.meta.v1.ShardSavedOffsetsH\x00R\fsavedOffsetsB\x06\n" +
 	"\x04item\"i\n" +
 	"\bShardLog\x12\x1d\n" +
 	"\n" +
@@ -1472,9 +1489,10 @@ var file_streamhouse_meta_v1_shard_proto_goTypes = []any{
 	(*ShardSlot)(nil),                  // 20: streamhouse.meta.v1.ShardSlot
 	(*ShardTransfer)(nil),              // 21: streamhouse.meta.v1.ShardTransfer
 	(*ShardSharePartition)(nil),        // 22: streamhouse.meta.v1.ShardSharePartition
-	(*ShardPartitionTransactions)(nil), // 23: streamhouse.meta.v1.ShardPartitionTransactions
-	(*ShardCustody)(nil),               // 24: streamhouse.meta.v1.ShardCustody
-	(*GroupMirrorState)(nil),           // 25: streamhouse.meta.v1.GroupMirrorState
+	(*ShardSavedOffsets)(nil),          // 23: streamhouse.meta.v1.ShardSavedOffsets
+	(*ShardPartitionTransactions)(nil), // 24: streamhouse.meta.v1.ShardPartitionTransactions
+	(*ShardCustody)(nil),               // 25: streamhouse.meta.v1.ShardCustody
+	(*GroupMirrorState)(nil),           // 26: streamhouse.meta.v1.GroupMirrorState
 }
 var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.meta.v1.ShardSnapshotItem.header:type_name -> streamhouse.meta.v1.ShardSnapshotHeader
@@ -1496,17 +1514,18 @@ var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	20, // 16: streamhouse.meta.v1.ShardSnapshotItem.slot:type_name -> streamhouse.meta.v1.ShardSlot
 	21, // 17: streamhouse.meta.v1.ShardSnapshotItem.transfer:type_name -> streamhouse.meta.v1.ShardTransfer
 	22, // 18: streamhouse.meta.v1.ShardSnapshotItem.share_partition:type_name -> streamhouse.meta.v1.ShardSharePartition
-	23, // 19: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
-	24, // 20: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
-	6,  // 21: streamhouse.meta.v1.ShardPartition.forgotten_producers:type_name -> streamhouse.meta.v1.ShardForgottenProducers
-	8,  // 22: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
-	25, // 23: streamhouse.meta.v1.ShardGroupOffset.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
-	5,  // 24: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	23, // 19: streamhouse.meta.v1.ShardSnapshotItem.saved_offsets:type_name -> streamhouse.meta.v1.ShardSavedOffsets
+	24, // 20: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
+	25, // 21: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
+	6,  // 22: streamhouse.meta.v1.ShardPartition.forgotten_producers:type_name -> streamhouse.meta.v1.ShardForgottenProducers
+	8,  // 23: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
+	26, // 24: streamhouse.meta.v1.ShardGroupOffset.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
+	5,  // 25: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_shard_proto_init() }
@@ -1515,6 +1534,7 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_group_proto_init()
+	file_streamhouse_meta_v1_group_undo_proto_init()
 	file_streamhouse_meta_v1_move_proto_init()
 	file_streamhouse_meta_v1_share_partition_proto_init()
 	file_streamhouse_meta_v1_transaction_proto_init()
@@ -1538,6 +1558,7 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 		(*ShardSnapshotItem_Slot)(nil),
 		(*ShardSnapshotItem_Transfer)(nil),
 		(*ShardSnapshotItem_SharePartition)(nil),
+		(*ShardSnapshotItem_SavedOffsets)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

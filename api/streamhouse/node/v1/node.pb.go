@@ -2349,8 +2349,10 @@ type CommitOffsetsRequest struct {
 	MemberEpoch int32                  `protobuf:"varint,5,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
 	// 0 if the member sent none.
 	CommitSequence int64 `protobuf:"varint,6,opt,name=commit_sequence,json=commitSequence,proto3" json:"commit_sequence,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if the commit is known to come from a tool.
+	IsReset       bool `protobuf:"varint,7,opt,name=is_reset,json=isReset,proto3" json:"is_reset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitOffsetsRequest) Reset() {
@@ -2425,6 +2427,13 @@ func (x *CommitOffsetsRequest) GetCommitSequence() int64 {
 	return 0
 }
 
+func (x *CommitOffsetsRequest) GetIsReset() bool {
+	if x != nil {
+		return x.IsReset
+	}
+	return false
+}
+
 type GroupOffset struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	PartitionId   uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
@@ -2486,7 +2495,9 @@ func (x *GroupOffset) GetMetadata() string {
 }
 
 type CommitOffsetsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If the commit was a reset, the offsets that it replaced, with -1 for a partition that had none.
+	Previous      []*GroupOffset `protobuf:"bytes,1,rep,name=previous,proto3" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2521,6 +2532,127 @@ func (*CommitOffsetsResponse) Descriptor() ([]byte, []int) {
 	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
+func (x *CommitOffsetsResponse) GetPrevious() []*GroupOffset {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+type UndoGroupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// 0 selects the latest change.
+	ChangeId uint32 `protobuf:"varint,3,opt,name=change_id,json=changeId,proto3" json:"change_id,omitempty"`
+	// The revision of the plan to execute, or 0 to only return the plan.
+	Revision      int64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndoGroupRequest) Reset() {
+	*x = UndoGroupRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndoGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndoGroupRequest) ProtoMessage() {}
+
+func (x *UndoGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndoGroupRequest.ProtoReflect.Descriptor instead.
+func (*UndoGroupRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *UndoGroupRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *UndoGroupRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *UndoGroupRequest) GetChangeId() uint32 {
+	if x != nil {
+		return x.ChangeId
+	}
+	return 0
+}
+
+func (x *UndoGroupRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type UndoGroupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Plan          *v1.GroupUndoPlan      `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndoGroupResponse) Reset() {
+	*x = UndoGroupResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndoGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndoGroupResponse) ProtoMessage() {}
+
+func (x *UndoGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndoGroupResponse.ProtoReflect.Descriptor instead.
+func (*UndoGroupResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *UndoGroupResponse) GetPlan() *v1.GroupUndoPlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
 type FetchOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -2535,7 +2667,7 @@ type FetchOffsetsRequest struct {
 
 func (x *FetchOffsetsRequest) Reset() {
 	*x = FetchOffsetsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2547,7 +2679,7 @@ func (x *FetchOffsetsRequest) String() string {
 func (*FetchOffsetsRequest) ProtoMessage() {}
 
 func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2560,7 +2692,7 @@ func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FetchOffsetsRequest) GetShard() uint32 {
@@ -2600,7 +2732,7 @@ type FetchOffsetsResponse struct {
 
 func (x *FetchOffsetsResponse) Reset() {
 	*x = FetchOffsetsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2612,7 +2744,7 @@ func (x *FetchOffsetsResponse) String() string {
 func (*FetchOffsetsResponse) ProtoMessage() {}
 
 func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2625,7 +2757,7 @@ func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FetchOffsetsResponse) GetOffsets() []*GroupOffset {
@@ -2646,7 +2778,7 @@ type RunGroupRequest struct {
 
 func (x *RunGroupRequest) Reset() {
 	*x = RunGroupRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2790,7 @@ func (x *RunGroupRequest) String() string {
 func (*RunGroupRequest) ProtoMessage() {}
 
 func (x *RunGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2803,7 @@ func (x *RunGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunGroupRequest.ProtoReflect.Descriptor instead.
 func (*RunGroupRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RunGroupRequest) GetShard() uint32 {
@@ -2701,7 +2833,7 @@ type RunGroupResponse struct {
 
 func (x *RunGroupResponse) Reset() {
 	*x = RunGroupResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2845,7 @@ func (x *RunGroupResponse) String() string {
 func (*RunGroupResponse) ProtoMessage() {}
 
 func (x *RunGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2858,7 @@ func (x *RunGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunGroupResponse.ProtoReflect.Descriptor instead.
 func (*RunGroupResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RunGroupResponse) GetMemberEpoch() int32 {
@@ -2761,7 +2893,7 @@ type GetGroupsRequest struct {
 
 func (x *GetGroupsRequest) Reset() {
 	*x = GetGroupsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2905,7 @@ func (x *GetGroupsRequest) String() string {
 func (*GetGroupsRequest) ProtoMessage() {}
 
 func (x *GetGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2918,7 @@ func (x *GetGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupsRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetGroupsRequest) GetShard() uint32 {
@@ -2813,7 +2945,7 @@ type GetGroupsResponse struct {
 
 func (x *GetGroupsResponse) Reset() {
 	*x = GetGroupsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +2957,7 @@ func (x *GetGroupsResponse) String() string {
 func (*GetGroupsResponse) ProtoMessage() {}
 
 func (x *GetGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +2970,7 @@ func (x *GetGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupsResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetGroupsResponse) GetGroups() [][]byte {
@@ -2858,7 +2990,7 @@ type GetMirroredGroupsRequest struct {
 
 func (x *GetMirroredGroupsRequest) Reset() {
 	*x = GetMirroredGroupsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2870,7 +3002,7 @@ func (x *GetMirroredGroupsRequest) String() string {
 func (*GetMirroredGroupsRequest) ProtoMessage() {}
 
 func (x *GetMirroredGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2883,7 +3015,7 @@ func (x *GetMirroredGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirroredGroupsRequest.ProtoReflect.Descriptor instead.
 func (*GetMirroredGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetMirroredGroupsRequest) GetShard() uint32 {
@@ -2909,7 +3041,7 @@ type GetMirroredGroupsResponse struct {
 
 func (x *GetMirroredGroupsResponse) Reset() {
 	*x = GetMirroredGroupsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3053,7 @@ func (x *GetMirroredGroupsResponse) String() string {
 func (*GetMirroredGroupsResponse) ProtoMessage() {}
 
 func (x *GetMirroredGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3066,7 @@ func (x *GetMirroredGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirroredGroupsResponse.ProtoReflect.Descriptor instead.
 func (*GetMirroredGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetMirroredGroupsResponse) GetGroups() []*MirroredGroup {
@@ -2957,7 +3089,7 @@ type MirroredGroup struct {
 
 func (x *MirroredGroup) Reset() {
 	*x = MirroredGroup{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2969,7 +3101,7 @@ func (x *MirroredGroup) String() string {
 func (*MirroredGroup) ProtoMessage() {}
 
 func (x *MirroredGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2982,7 +3114,7 @@ func (x *MirroredGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirroredGroup.ProtoReflect.Descriptor instead.
 func (*MirroredGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MirroredGroup) GetName() string {
@@ -3024,7 +3156,7 @@ type ProbePartitionsRequest struct {
 
 func (x *ProbePartitionsRequest) Reset() {
 	*x = ProbePartitionsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3168,7 @@ func (x *ProbePartitionsRequest) String() string {
 func (*ProbePartitionsRequest) ProtoMessage() {}
 
 func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3049,7 +3181,7 @@ func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ProbePartitionsRequest) GetShard() uint32 {
@@ -3078,7 +3210,7 @@ type PartitionProbe struct {
 
 func (x *PartitionProbe) Reset() {
 	*x = PartitionProbe{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3222,7 @@ func (x *PartitionProbe) String() string {
 func (*PartitionProbe) ProtoMessage() {}
 
 func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3235,7 @@ func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbe.ProtoReflect.Descriptor instead.
 func (*PartitionProbe) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PartitionProbe) GetPartitionId() uint64 {
@@ -3130,7 +3262,7 @@ type ProbePartitionsResponse struct {
 
 func (x *ProbePartitionsResponse) Reset() {
 	*x = ProbePartitionsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3274,7 @@ func (x *ProbePartitionsResponse) String() string {
 func (*ProbePartitionsResponse) ProtoMessage() {}
 
 func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3287,7 @@ func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ProbePartitionsResponse) GetResults() []*PartitionProbeResult {
@@ -3181,7 +3313,7 @@ type PartitionProbeResult struct {
 
 func (x *PartitionProbeResult) Reset() {
 	*x = PartitionProbeResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3325,7 @@ func (x *PartitionProbeResult) String() string {
 func (*PartitionProbeResult) ProtoMessage() {}
 
 func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3338,7 @@ func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbeResult.ProtoReflect.Descriptor instead.
 func (*PartitionProbeResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PartitionProbeResult) GetHighWatermark() int64 {
@@ -3248,7 +3380,7 @@ type GetGroupSummariesRequest struct {
 
 func (x *GetGroupSummariesRequest) Reset() {
 	*x = GetGroupSummariesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3392,7 @@ func (x *GetGroupSummariesRequest) String() string {
 func (*GetGroupSummariesRequest) ProtoMessage() {}
 
 func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3405,7 @@ func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GetGroupSummariesRequest) GetShard() uint32 {
@@ -3301,7 +3433,7 @@ type GetGroupSummariesResponse struct {
 
 func (x *GetGroupSummariesResponse) Reset() {
 	*x = GetGroupSummariesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3445,7 @@ func (x *GetGroupSummariesResponse) String() string {
 func (*GetGroupSummariesResponse) ProtoMessage() {}
 
 func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3458,7 @@ func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GetGroupSummariesResponse) GetGroups() []*GroupSummary {
@@ -3358,7 +3490,7 @@ type GroupSummary struct {
 
 func (x *GroupSummary) Reset() {
 	*x = GroupSummary{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3502,7 @@ func (x *GroupSummary) String() string {
 func (*GroupSummary) ProtoMessage() {}
 
 func (x *GroupSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3515,7 @@ func (x *GroupSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
 func (*GroupSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *GroupSummary) GetName() string {
@@ -3440,7 +3572,7 @@ type TopicLag struct {
 
 func (x *TopicLag) Reset() {
 	*x = TopicLag{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3452,7 +3584,7 @@ func (x *TopicLag) String() string {
 func (*TopicLag) ProtoMessage() {}
 
 func (x *TopicLag) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3465,7 +3597,7 @@ func (x *TopicLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicLag.ProtoReflect.Descriptor instead.
 func (*TopicLag) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TopicLag) GetTopic() string {
@@ -3499,7 +3631,7 @@ type GetGroupReportRequest struct {
 
 func (x *GetGroupReportRequest) Reset() {
 	*x = GetGroupReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3643,7 @@ func (x *GetGroupReportRequest) String() string {
 func (*GetGroupReportRequest) ProtoMessage() {}
 
 func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3656,7 @@ func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetGroupReportRequest) GetShard() uint32 {
@@ -3552,7 +3684,7 @@ type GetGroupReportResponse struct {
 
 func (x *GetGroupReportResponse) Reset() {
 	*x = GetGroupReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3696,7 @@ func (x *GetGroupReportResponse) String() string {
 func (*GetGroupReportResponse) ProtoMessage() {}
 
 func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3709,7 @@ func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetGroupReportResponse) GetPartitions() []*GroupPartitionReport {
@@ -3609,7 +3741,7 @@ type GroupPartitionReport struct {
 
 func (x *GroupPartitionReport) Reset() {
 	*x = GroupPartitionReport{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3621,7 +3753,7 @@ func (x *GroupPartitionReport) String() string {
 func (*GroupPartitionReport) ProtoMessage() {}
 
 func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3634,7 +3766,7 @@ func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartitionReport.ProtoReflect.Descriptor instead.
 func (*GroupPartitionReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GroupPartitionReport) GetPartitionId() uint64 {
@@ -3696,7 +3828,7 @@ type GroupRebalance struct {
 
 func (x *GroupRebalance) Reset() {
 	*x = GroupRebalance{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3708,7 +3840,7 @@ func (x *GroupRebalance) String() string {
 func (*GroupRebalance) ProtoMessage() {}
 
 func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3721,7 +3853,7 @@ func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRebalance.ProtoReflect.Descriptor instead.
 func (*GroupRebalance) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GroupRebalance) GetStartedMs() int64 {
@@ -3781,7 +3913,7 @@ type GetNodeReportRequest struct {
 
 func (x *GetNodeReportRequest) Reset() {
 	*x = GetNodeReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3793,7 +3925,7 @@ func (x *GetNodeReportRequest) String() string {
 func (*GetNodeReportRequest) ProtoMessage() {}
 
 func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3806,7 +3938,7 @@ func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
 }
 
 type GetNodeReportResponse struct {
@@ -3818,7 +3950,7 @@ type GetNodeReportResponse struct {
 
 func (x *GetNodeReportResponse) Reset() {
 	*x = GetNodeReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +3962,7 @@ func (x *GetNodeReportResponse) String() string {
 func (*GetNodeReportResponse) ProtoMessage() {}
 
 func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +3975,7 @@ func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetNodeReportResponse) GetReport() *v11.NodeReport {
@@ -3864,7 +3996,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3876,7 +4008,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3889,7 +4021,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Group) GetMetadata() bool {
@@ -3917,7 +4049,7 @@ type GetReplicaRequest struct {
 
 func (x *GetReplicaRequest) Reset() {
 	*x = GetReplicaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3929,7 +4061,7 @@ func (x *GetReplicaRequest) String() string {
 func (*GetReplicaRequest) ProtoMessage() {}
 
 func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3942,7 +4074,7 @@ func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetReplicaRequest) GetGroup() *Group {
@@ -3995,7 +4127,7 @@ type GetReplicaResponse struct {
 
 func (x *GetReplicaResponse) Reset() {
 	*x = GetReplicaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4139,7 @@ func (x *GetReplicaResponse) String() string {
 func (*GetReplicaResponse) ProtoMessage() {}
 
 func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4152,7 @@ func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetReplicaResponse) GetReplicaId() string {
@@ -4151,7 +4283,7 @@ type GetReplicasRequest struct {
 
 func (x *GetReplicasRequest) Reset() {
 	*x = GetReplicasRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4295,7 @@ func (x *GetReplicasRequest) String() string {
 func (*GetReplicasRequest) ProtoMessage() {}
 
 func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4308,7 @@ func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetReplicasRequest) GetShards() []uint32 {
@@ -4196,7 +4328,7 @@ type GetReplicasResponse struct {
 
 func (x *GetReplicasResponse) Reset() {
 	*x = GetReplicasResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4340,7 @@ func (x *GetReplicasResponse) String() string {
 func (*GetReplicasResponse) ProtoMessage() {}
 
 func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4353,7 @@ func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetReplicasResponse) GetReplicas() map[uint32]*GetReplicaResponse {
@@ -4242,7 +4374,7 @@ type GetEventsRequest struct {
 
 func (x *GetEventsRequest) Reset() {
 	*x = GetEventsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4254,7 +4386,7 @@ func (x *GetEventsRequest) String() string {
 func (*GetEventsRequest) ProtoMessage() {}
 
 func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4267,7 +4399,7 @@ func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsRequest.ProtoReflect.Descriptor instead.
 func (*GetEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetEventsRequest) GetChecksResources() bool {
@@ -4287,7 +4419,7 @@ type GetEventsResponse struct {
 
 func (x *GetEventsResponse) Reset() {
 	*x = GetEventsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4431,7 @@ func (x *GetEventsResponse) String() string {
 func (*GetEventsResponse) ProtoMessage() {}
 
 func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4444,7 @@ func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsResponse.ProtoReflect.Descriptor instead.
 func (*GetEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetEventsResponse) GetEvents() []*Event {
@@ -4348,7 +4480,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4492,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4505,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -4465,7 +4597,7 @@ type EventResource struct {
 
 func (x *EventResource) Reset() {
 	*x = EventResource{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4477,7 +4609,7 @@ func (x *EventResource) String() string {
 func (*EventResource) ProtoMessage() {}
 
 func (x *EventResource) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4490,7 +4622,7 @@ func (x *EventResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResource.ProtoReflect.Descriptor instead.
 func (*EventResource) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *EventResource) GetType() string {
@@ -4524,7 +4656,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4536,7 +4668,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4549,7 +4681,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Election) GetTerm() uint64 {
@@ -4599,7 +4731,7 @@ type DigestLogRequest struct {
 
 func (x *DigestLogRequest) Reset() {
 	*x = DigestLogRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4611,7 +4743,7 @@ func (x *DigestLogRequest) String() string {
 func (*DigestLogRequest) ProtoMessage() {}
 
 func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4624,7 +4756,7 @@ func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogRequest.ProtoReflect.Descriptor instead.
 func (*DigestLogRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DigestLogRequest) GetGroup() *Group {
@@ -4664,7 +4796,7 @@ type DigestLogResponse struct {
 
 func (x *DigestLogResponse) Reset() {
 	*x = DigestLogResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4676,7 +4808,7 @@ func (x *DigestLogResponse) String() string {
 func (*DigestLogResponse) ProtoMessage() {}
 
 func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4689,7 +4821,7 @@ func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogResponse.ProtoReflect.Descriptor instead.
 func (*DigestLogResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DigestLogResponse) GetReplicaId() string {
@@ -4732,7 +4864,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4876,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +4889,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Server) GetReplicaId() string {
@@ -4796,7 +4928,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4808,7 +4940,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4821,7 +4953,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() *Group {
@@ -4868,7 +5000,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +5012,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +5025,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangeMembershipResponse) GetIndex() uint64 {
@@ -4913,7 +5045,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4925,7 +5057,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4938,7 +5070,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TransferLeadershipRequest) GetGroup() *Group {
@@ -4963,7 +5095,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4975,7 +5107,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4988,7 +5120,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
 }
 
 type ForwardKafkaRequest struct {
@@ -5011,7 +5143,7 @@ type ForwardKafkaRequest struct {
 
 func (x *ForwardKafkaRequest) Reset() {
 	*x = ForwardKafkaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5023,7 +5155,7 @@ func (x *ForwardKafkaRequest) String() string {
 func (*ForwardKafkaRequest) ProtoMessage() {}
 
 func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5036,7 +5168,7 @@ func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaRequest.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ForwardKafkaRequest) GetKey() int32 {
@@ -5098,7 +5230,7 @@ type ForwardKafkaResponse struct {
 
 func (x *ForwardKafkaResponse) Reset() {
 	*x = ForwardKafkaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5242,7 @@ func (x *ForwardKafkaResponse) String() string {
 func (*ForwardKafkaResponse) ProtoMessage() {}
 
 func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5123,7 +5255,7 @@ func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaResponse.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ForwardKafkaResponse) GetBody() []byte {
@@ -5148,7 +5280,7 @@ type SampleKey struct {
 
 func (x *SampleKey) Reset() {
 	*x = SampleKey{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5160,7 +5292,7 @@ func (x *SampleKey) String() string {
 func (*SampleKey) ProtoMessage() {}
 
 func (x *SampleKey) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5173,7 +5305,7 @@ func (x *SampleKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleKey.ProtoReflect.Descriptor instead.
 func (*SampleKey) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SampleKey) GetTopic() string {
@@ -5219,7 +5351,7 @@ type RankSamplesRequest struct {
 
 func (x *RankSamplesRequest) Reset() {
 	*x = RankSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5231,7 +5363,7 @@ func (x *RankSamplesRequest) String() string {
 func (*RankSamplesRequest) ProtoMessage() {}
 
 func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5244,7 +5376,7 @@ func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesRequest.ProtoReflect.Descriptor instead.
 func (*RankSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RankSamplesRequest) GetTimeMs() int64 {
@@ -5291,7 +5423,7 @@ type RankSamplesResponse struct {
 
 func (x *RankSamplesResponse) Reset() {
 	*x = RankSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5435,7 @@ func (x *RankSamplesResponse) String() string {
 func (*RankSamplesResponse) ProtoMessage() {}
 
 func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5448,7 @@ func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesResponse.ProtoReflect.Descriptor instead.
 func (*RankSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RankSamplesResponse) GetClockOffset() int64 {
@@ -5356,7 +5488,7 @@ type SampleRanking struct {
 
 func (x *SampleRanking) Reset() {
 	*x = SampleRanking{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +5500,7 @@ func (x *SampleRanking) String() string {
 func (*SampleRanking) ProtoMessage() {}
 
 func (x *SampleRanking) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +5513,7 @@ func (x *SampleRanking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleRanking.ProtoReflect.Descriptor instead.
 func (*SampleRanking) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SampleRanking) GetSeries() []*RankedSeries {
@@ -5402,7 +5534,7 @@ type RankedSeries struct {
 
 func (x *RankedSeries) Reset() {
 	*x = RankedSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5414,7 +5546,7 @@ func (x *RankedSeries) String() string {
 func (*RankedSeries) ProtoMessage() {}
 
 func (x *RankedSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5427,7 +5559,7 @@ func (x *RankedSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankedSeries.ProtoReflect.Descriptor instead.
 func (*RankedSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RankedSeries) GetKey() *SampleKey {
@@ -5460,7 +5592,7 @@ type ReadSamplesRequest struct {
 
 func (x *ReadSamplesRequest) Reset() {
 	*x = ReadSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5604,7 @@ func (x *ReadSamplesRequest) String() string {
 func (*ReadSamplesRequest) ProtoMessage() {}
 
 func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5617,7 @@ func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesRequest.ProtoReflect.Descriptor instead.
 func (*ReadSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReadSamplesRequest) GetLastTick() int64 {
@@ -5544,7 +5676,7 @@ type SampleSelection struct {
 
 func (x *SampleSelection) Reset() {
 	*x = SampleSelection{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5556,7 +5688,7 @@ func (x *SampleSelection) String() string {
 func (*SampleSelection) ProtoMessage() {}
 
 func (x *SampleSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5569,7 +5701,7 @@ func (x *SampleSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSelection.ProtoReflect.Descriptor instead.
 func (*SampleSelection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SampleSelection) GetField() string {
@@ -5605,7 +5737,7 @@ type ReadSamplesResponse struct {
 
 func (x *ReadSamplesResponse) Reset() {
 	*x = ReadSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5617,7 +5749,7 @@ func (x *ReadSamplesResponse) String() string {
 func (*ReadSamplesResponse) ProtoMessage() {}
 
 func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5630,7 +5762,7 @@ func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesResponse.ProtoReflect.Descriptor instead.
 func (*ReadSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ReadSamplesResponse) GetSeconds() []float32 {
@@ -5658,7 +5790,7 @@ type SampleResult struct {
 
 func (x *SampleResult) Reset() {
 	*x = SampleResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +5802,7 @@ func (x *SampleResult) String() string {
 func (*SampleResult) ProtoMessage() {}
 
 func (x *SampleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +5815,7 @@ func (x *SampleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleResult.ProtoReflect.Descriptor instead.
 func (*SampleResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SampleResult) GetSeries() []*SampleSeries {
@@ -5713,7 +5845,7 @@ type SampleSeries struct {
 
 func (x *SampleSeries) Reset() {
 	*x = SampleSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +5857,7 @@ func (x *SampleSeries) String() string {
 func (*SampleSeries) ProtoMessage() {}
 
 func (x *SampleSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +5870,7 @@ func (x *SampleSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSeries.ProtoReflect.Descriptor instead.
 func (*SampleSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SampleSeries) GetKey() *SampleKey {
@@ -5774,7 +5906,7 @@ type SampleColumn struct {
 
 func (x *SampleColumn) Reset() {
 	*x = SampleColumn{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5786,7 +5918,7 @@ func (x *SampleColumn) String() string {
 func (*SampleColumn) ProtoMessage() {}
 
 func (x *SampleColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5799,7 +5931,7 @@ func (x *SampleColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleColumn.ProtoReflect.Descriptor instead.
 func (*SampleColumn) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SampleColumn) GetIndex() int32 {
@@ -5824,7 +5956,7 @@ type GetTopicRatesRequest struct {
 
 func (x *GetTopicRatesRequest) Reset() {
 	*x = GetTopicRatesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5836,7 +5968,7 @@ func (x *GetTopicRatesRequest) String() string {
 func (*GetTopicRatesRequest) ProtoMessage() {}
 
 func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5849,7 +5981,7 @@ func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
 }
 
 // GetTopicRatesResponse lists the topics with recent traffic on a node. All lists have the same length.
@@ -5869,7 +6001,7 @@ type GetTopicRatesResponse struct {
 
 func (x *GetTopicRatesResponse) Reset() {
 	*x = GetTopicRatesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +6013,7 @@ func (x *GetTopicRatesResponse) String() string {
 func (*GetTopicRatesResponse) ProtoMessage() {}
 
 func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +6026,7 @@ func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetTopicRatesResponse) GetSeconds() float32 {
@@ -5951,7 +6083,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5963,7 +6095,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5976,7 +6108,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *HandOverRequest) GetShard() uint32 {
@@ -6004,7 +6136,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6016,7 +6148,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6029,7 +6161,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *HandOverResponse) GetTerm() uint64 {
@@ -6049,7 +6181,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6061,7 +6193,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6074,7 +6206,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetLoadRequest) GetWindowMs() int64 {
@@ -6099,7 +6231,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6111,7 +6243,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6124,7 +6256,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{97}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GetLoadResponse) GetNode() *v11.NodeLoad {
@@ -6167,7 +6299,7 @@ type GetMirrorStatusRequest struct {
 
 func (x *GetMirrorStatusRequest) Reset() {
 	*x = GetMirrorStatusRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6179,7 +6311,7 @@ func (x *GetMirrorStatusRequest) String() string {
 func (*GetMirrorStatusRequest) ProtoMessage() {}
 
 func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6192,7 +6324,7 @@ func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{98}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetMirrorStatusRequest) GetRequest() *v11.GetMirrorRequest {
@@ -6219,7 +6351,7 @@ type GetMirrorStatusResponse struct {
 
 func (x *GetMirrorStatusResponse) Reset() {
 	*x = GetMirrorStatusResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6231,7 +6363,7 @@ func (x *GetMirrorStatusResponse) String() string {
 func (*GetMirrorStatusResponse) ProtoMessage() {}
 
 func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6244,7 +6376,7 @@ func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{99}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetMirrorStatusResponse) GetStatus() *v11.GetMirrorResponse {
@@ -6263,7 +6395,7 @@ type CopyMirrorSchemasRequest struct {
 
 func (x *CopyMirrorSchemasRequest) Reset() {
 	*x = CopyMirrorSchemasRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6275,7 +6407,7 @@ func (x *CopyMirrorSchemasRequest) String() string {
 func (*CopyMirrorSchemasRequest) ProtoMessage() {}
 
 func (x *CopyMirrorSchemasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6288,7 +6420,7 @@ func (x *CopyMirrorSchemasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyMirrorSchemasRequest.ProtoReflect.Descriptor instead.
 func (*CopyMirrorSchemasRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{100}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{102}
 }
 
 // CopyMirrorSchemasResponse confirms the copy.
@@ -6300,7 +6432,7 @@ type CopyMirrorSchemasResponse struct {
 
 func (x *CopyMirrorSchemasResponse) Reset() {
 	*x = CopyMirrorSchemasResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6312,7 +6444,7 @@ func (x *CopyMirrorSchemasResponse) String() string {
 func (*CopyMirrorSchemasResponse) ProtoMessage() {}
 
 func (x *CopyMirrorSchemasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6325,7 +6457,7 @@ func (x *CopyMirrorSchemasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyMirrorSchemasResponse.ProtoReflect.Descriptor instead.
 func (*CopyMirrorSchemasResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{101}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{103}
 }
 
 // GetMirrorErrorsRequest identifies a mirror.
@@ -6341,7 +6473,7 @@ type GetMirrorErrorsRequest struct {
 
 func (x *GetMirrorErrorsRequest) Reset() {
 	*x = GetMirrorErrorsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6485,7 @@ func (x *GetMirrorErrorsRequest) String() string {
 func (*GetMirrorErrorsRequest) ProtoMessage() {}
 
 func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6498,7 @@ func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{102}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetMirrorErrorsRequest) GetMirrorId() string {
@@ -6401,7 +6533,7 @@ type GetMirrorErrorsResponse struct {
 
 func (x *GetMirrorErrorsResponse) Reset() {
 	*x = GetMirrorErrorsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6413,7 +6545,7 @@ func (x *GetMirrorErrorsResponse) String() string {
 func (*GetMirrorErrorsResponse) ProtoMessage() {}
 
 func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6426,7 +6558,7 @@ func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{103}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GetMirrorErrorsResponse) GetTopics() map[string]string {
@@ -6466,7 +6598,7 @@ type GetBalancePlanRequest struct {
 
 func (x *GetBalancePlanRequest) Reset() {
 	*x = GetBalancePlanRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6478,7 +6610,7 @@ func (x *GetBalancePlanRequest) String() string {
 func (*GetBalancePlanRequest) ProtoMessage() {}
 
 func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6491,7 +6623,7 @@ func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanRequest.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{104}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{106}
 }
 
 // GetBalancePlanResponse is the balancer's view of the cluster.
@@ -6504,7 +6636,7 @@ type GetBalancePlanResponse struct {
 
 func (x *GetBalancePlanResponse) Reset() {
 	*x = GetBalancePlanResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6516,7 +6648,7 @@ func (x *GetBalancePlanResponse) String() string {
 func (*GetBalancePlanResponse) ProtoMessage() {}
 
 func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6529,7 +6661,7 @@ func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanResponse.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{105}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *GetBalancePlanResponse) GetBalance() *v11.GetBalanceResponse {
@@ -6543,7 +6675,7 @@ var File_streamhouse_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a%streamhouse/meta/v1/transaction.proto\x1a%streamhouse/node/v1/queue_admin.proto\x1a(streamhouse/node/v1/queue_delivery.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1bstreamhouse/v1/mirror.proto\x1a\x1cstreamhouse/v1/scaling.proto\"\xcf\x04\n" +
+	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a$streamhouse/meta/v1/group_undo.proto\x1a%streamhouse/meta/v1/transaction.proto\x1a%streamhouse/node/v1/queue_admin.proto\x1a(streamhouse/node/v1/queue_delivery.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1bstreamhouse/v1/mirror.proto\x1a\x1cstreamhouse/v1/scaling.proto\"\xcf\x04\n" +
 	"\vJoinRequest\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +
 	"\n" +
@@ -6713,19 +6845,28 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\ftimestamp_ms\x18\x02 \x01(\x03R\vtimestampMs\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\x128\n" +
 	"\x04ends\x18\x04 \x01(\v2$.streamhouse.node.v1.TransactionEndsR\x04ends\x12$\n" +
-	"\rtransactional\x18\x05 \x01(\bR\rtransactional\"\xe7\x01\n" +
+	"\rtransactional\x18\x05 \x01(\bR\rtransactional\"\x82\x02\n" +
 	"\x14CommitOffsetsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12:\n" +
 	"\aoffsets\x18\x03 \x03(\v2 .streamhouse.node.v1.GroupOffsetR\aoffsets\x12\x1b\n" +
 	"\tmember_id\x18\x04 \x01(\tR\bmemberId\x12!\n" +
 	"\fmember_epoch\x18\x05 \x01(\x05R\vmemberEpoch\x12'\n" +
-	"\x0fcommit_sequence\x18\x06 \x01(\x03R\x0ecommitSequence\"d\n" +
+	"\x0fcommit_sequence\x18\x06 \x01(\x03R\x0ecommitSequence\x12\x19\n" +
+	"\bis_reset\x18\a \x01(\bR\aisReset\"d\n" +
 	"\vGroupOffset\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
-	"\bmetadata\x18\x03 \x01(\tR\bmetadata\"\x17\n" +
-	"\x15CommitOffsetsResponse\"~\n" +
+	"\bmetadata\x18\x03 \x01(\tR\bmetadata\"U\n" +
+	"\x15CommitOffsetsResponse\x12<\n" +
+	"\bprevious\x18\x01 \x03(\v2 .streamhouse.node.v1.GroupOffsetR\bprevious\"w\n" +
+	"\x10UndoGroupRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\tchange_id\x18\x03 \x01(\rR\bchangeId\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x03R\brevision\"K\n" +
+	"\x11UndoGroupResponse\x126\n" +
+	"\x04plan\x18\x01 \x01(\v2\".streamhouse.meta.v1.GroupUndoPlanR\x04plan\"~\n" +
 	"\x13FetchOffsetsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12#\n" +
@@ -7025,7 +7166,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\x83(\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xdf(\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -7043,7 +7184,8 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\fFetchOffsets\x12(.streamhouse.node.v1.FetchOffsetsRequest\x1a).streamhouse.node.v1.FetchOffsetsResponse\x12W\n" +
 	"\bRunGroup\x12$.streamhouse.node.v1.RunGroupRequest\x1a%.streamhouse.node.v1.RunGroupResponse\x12Z\n" +
 	"\tGetGroups\x12%.streamhouse.node.v1.GetGroupsRequest\x1a&.streamhouse.node.v1.GetGroupsResponse\x12r\n" +
-	"\x11GetMirroredGroups\x12-.streamhouse.node.v1.GetMirroredGroupsRequest\x1a..streamhouse.node.v1.GetMirroredGroupsResponse\x12l\n" +
+	"\x11GetMirroredGroups\x12-.streamhouse.node.v1.GetMirroredGroupsRequest\x1a..streamhouse.node.v1.GetMirroredGroupsResponse\x12Z\n" +
+	"\tUndoGroup\x12%.streamhouse.node.v1.UndoGroupRequest\x1a&.streamhouse.node.v1.UndoGroupResponse\x12l\n" +
 	"\x0fProbePartitions\x12+.streamhouse.node.v1.ProbePartitionsRequest\x1a,.streamhouse.node.v1.ProbePartitionsResponse\x12r\n" +
 	"\x11GetGroupSummaries\x12-.streamhouse.node.v1.GetGroupSummariesRequest\x1a..streamhouse.node.v1.GetGroupSummariesResponse\x12i\n" +
 	"\x0eGetGroupReport\x12*.streamhouse.node.v1.GetGroupReportRequest\x1a+.streamhouse.node.v1.GetGroupReportResponse\x12c\n" +
@@ -7093,7 +7235,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -7135,121 +7277,124 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*CommitOffsetsRequest)(nil),       // 37: streamhouse.node.v1.CommitOffsetsRequest
 	(*GroupOffset)(nil),                // 38: streamhouse.node.v1.GroupOffset
 	(*CommitOffsetsResponse)(nil),      // 39: streamhouse.node.v1.CommitOffsetsResponse
-	(*FetchOffsetsRequest)(nil),        // 40: streamhouse.node.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),       // 41: streamhouse.node.v1.FetchOffsetsResponse
-	(*RunGroupRequest)(nil),            // 42: streamhouse.node.v1.RunGroupRequest
-	(*RunGroupResponse)(nil),           // 43: streamhouse.node.v1.RunGroupResponse
-	(*GetGroupsRequest)(nil),           // 44: streamhouse.node.v1.GetGroupsRequest
-	(*GetGroupsResponse)(nil),          // 45: streamhouse.node.v1.GetGroupsResponse
-	(*GetMirroredGroupsRequest)(nil),   // 46: streamhouse.node.v1.GetMirroredGroupsRequest
-	(*GetMirroredGroupsResponse)(nil),  // 47: streamhouse.node.v1.GetMirroredGroupsResponse
-	(*MirroredGroup)(nil),              // 48: streamhouse.node.v1.MirroredGroup
-	(*ProbePartitionsRequest)(nil),     // 49: streamhouse.node.v1.ProbePartitionsRequest
-	(*PartitionProbe)(nil),             // 50: streamhouse.node.v1.PartitionProbe
-	(*ProbePartitionsResponse)(nil),    // 51: streamhouse.node.v1.ProbePartitionsResponse
-	(*PartitionProbeResult)(nil),       // 52: streamhouse.node.v1.PartitionProbeResult
-	(*GetGroupSummariesRequest)(nil),   // 53: streamhouse.node.v1.GetGroupSummariesRequest
-	(*GetGroupSummariesResponse)(nil),  // 54: streamhouse.node.v1.GetGroupSummariesResponse
-	(*GroupSummary)(nil),               // 55: streamhouse.node.v1.GroupSummary
-	(*TopicLag)(nil),                   // 56: streamhouse.node.v1.TopicLag
-	(*GetGroupReportRequest)(nil),      // 57: streamhouse.node.v1.GetGroupReportRequest
-	(*GetGroupReportResponse)(nil),     // 58: streamhouse.node.v1.GetGroupReportResponse
-	(*GroupPartitionReport)(nil),       // 59: streamhouse.node.v1.GroupPartitionReport
-	(*GroupRebalance)(nil),             // 60: streamhouse.node.v1.GroupRebalance
-	(*GetNodeReportRequest)(nil),       // 61: streamhouse.node.v1.GetNodeReportRequest
-	(*GetNodeReportResponse)(nil),      // 62: streamhouse.node.v1.GetNodeReportResponse
-	(*Group)(nil),                      // 63: streamhouse.node.v1.Group
-	(*GetReplicaRequest)(nil),          // 64: streamhouse.node.v1.GetReplicaRequest
-	(*GetReplicaResponse)(nil),         // 65: streamhouse.node.v1.GetReplicaResponse
-	(*GetReplicasRequest)(nil),         // 66: streamhouse.node.v1.GetReplicasRequest
-	(*GetReplicasResponse)(nil),        // 67: streamhouse.node.v1.GetReplicasResponse
-	(*GetEventsRequest)(nil),           // 68: streamhouse.node.v1.GetEventsRequest
-	(*GetEventsResponse)(nil),          // 69: streamhouse.node.v1.GetEventsResponse
-	(*Event)(nil),                      // 70: streamhouse.node.v1.Event
-	(*EventResource)(nil),              // 71: streamhouse.node.v1.EventResource
-	(*Election)(nil),                   // 72: streamhouse.node.v1.Election
-	(*DigestLogRequest)(nil),           // 73: streamhouse.node.v1.DigestLogRequest
-	(*DigestLogResponse)(nil),          // 74: streamhouse.node.v1.DigestLogResponse
-	(*Server)(nil),                     // 75: streamhouse.node.v1.Server
-	(*ChangeMembershipRequest)(nil),    // 76: streamhouse.node.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),   // 77: streamhouse.node.v1.ChangeMembershipResponse
-	(*TransferLeadershipRequest)(nil),  // 78: streamhouse.node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 79: streamhouse.node.v1.TransferLeadershipResponse
-	(*ForwardKafkaRequest)(nil),        // 80: streamhouse.node.v1.ForwardKafkaRequest
-	(*ForwardKafkaResponse)(nil),       // 81: streamhouse.node.v1.ForwardKafkaResponse
-	(*SampleKey)(nil),                  // 82: streamhouse.node.v1.SampleKey
-	(*RankSamplesRequest)(nil),         // 83: streamhouse.node.v1.RankSamplesRequest
-	(*RankSamplesResponse)(nil),        // 84: streamhouse.node.v1.RankSamplesResponse
-	(*SampleRanking)(nil),              // 85: streamhouse.node.v1.SampleRanking
-	(*RankedSeries)(nil),               // 86: streamhouse.node.v1.RankedSeries
-	(*ReadSamplesRequest)(nil),         // 87: streamhouse.node.v1.ReadSamplesRequest
-	(*SampleSelection)(nil),            // 88: streamhouse.node.v1.SampleSelection
-	(*ReadSamplesResponse)(nil),        // 89: streamhouse.node.v1.ReadSamplesResponse
-	(*SampleResult)(nil),               // 90: streamhouse.node.v1.SampleResult
-	(*SampleSeries)(nil),               // 91: streamhouse.node.v1.SampleSeries
-	(*SampleColumn)(nil),               // 92: streamhouse.node.v1.SampleColumn
-	(*GetTopicRatesRequest)(nil),       // 93: streamhouse.node.v1.GetTopicRatesRequest
-	(*GetTopicRatesResponse)(nil),      // 94: streamhouse.node.v1.GetTopicRatesResponse
-	(*HandOverRequest)(nil),            // 95: streamhouse.node.v1.HandOverRequest
-	(*HandOverResponse)(nil),           // 96: streamhouse.node.v1.HandOverResponse
-	(*GetLoadRequest)(nil),             // 97: streamhouse.node.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),            // 98: streamhouse.node.v1.GetLoadResponse
-	(*GetMirrorStatusRequest)(nil),     // 99: streamhouse.node.v1.GetMirrorStatusRequest
-	(*GetMirrorStatusResponse)(nil),    // 100: streamhouse.node.v1.GetMirrorStatusResponse
-	(*CopyMirrorSchemasRequest)(nil),   // 101: streamhouse.node.v1.CopyMirrorSchemasRequest
-	(*CopyMirrorSchemasResponse)(nil),  // 102: streamhouse.node.v1.CopyMirrorSchemasResponse
-	(*GetMirrorErrorsRequest)(nil),     // 103: streamhouse.node.v1.GetMirrorErrorsRequest
-	(*GetMirrorErrorsResponse)(nil),    // 104: streamhouse.node.v1.GetMirrorErrorsResponse
-	(*GetBalancePlanRequest)(nil),      // 105: streamhouse.node.v1.GetBalancePlanRequest
-	(*GetBalancePlanResponse)(nil),     // 106: streamhouse.node.v1.GetBalancePlanResponse
-	nil,                                // 107: streamhouse.node.v1.JoinRequest.ListenersEntry
-	nil,                                // 108: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	nil,                                // 109: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	nil,                                // 110: streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
-	(*v1.TransactionRef)(nil),          // 111: streamhouse.meta.v1.TransactionRef
-	(*v1.TransactionCommand)(nil),      // 112: streamhouse.meta.v1.TransactionCommand
-	(*v1.TransactionMarker)(nil),       // 113: streamhouse.meta.v1.TransactionMarker
-	(*v1.ShardTransactionalId)(nil),    // 114: streamhouse.meta.v1.ShardTransactionalId
-	(*v1.GroupCopy)(nil),               // 115: streamhouse.meta.v1.GroupCopy
-	(*v11.NodeReport)(nil),             // 116: streamhouse.v1.NodeReport
-	(*v11.NodeLoad)(nil),               // 117: streamhouse.v1.NodeLoad
-	(*v11.ShardLoad)(nil),              // 118: streamhouse.v1.ShardLoad
-	(*v11.GetMirrorRequest)(nil),       // 119: streamhouse.v1.GetMirrorRequest
-	(*v11.GetMirrorResponse)(nil),      // 120: streamhouse.v1.GetMirrorResponse
-	(*v11.MirrorSpec)(nil),             // 121: streamhouse.v1.MirrorSpec
-	(*v11.GetBalanceResponse)(nil),     // 122: streamhouse.v1.GetBalanceResponse
-	(*PrepareQueueRequest)(nil),        // 123: streamhouse.node.v1.PrepareQueueRequest
-	(*GetQueueMembersRequest)(nil),     // 124: streamhouse.node.v1.GetQueueMembersRequest
-	(*GetQueuePartitionsRequest)(nil),  // 125: streamhouse.node.v1.GetQueuePartitionsRequest
-	(*GetUnsettledRequest)(nil),        // 126: streamhouse.node.v1.GetUnsettledRequest
-	(*LockRecordsRequest)(nil),         // 127: streamhouse.node.v1.LockRecordsRequest
-	(*AwaitRecordsRequest)(nil),        // 128: streamhouse.node.v1.AwaitRecordsRequest
-	(*SettleRecordsRequest)(nil),       // 129: streamhouse.node.v1.SettleRecordsRequest
-	(*RefundRecordsRequest)(nil),       // 130: streamhouse.node.v1.RefundRecordsRequest
-	(*RequeueRecordsRequest)(nil),      // 131: streamhouse.node.v1.RequeueRecordsRequest
-	(*GetMemberRiskRequest)(nil),       // 132: streamhouse.node.v1.GetMemberRiskRequest
-	(*PrepareQueueResponse)(nil),       // 133: streamhouse.node.v1.PrepareQueueResponse
-	(*GetQueueMembersResponse)(nil),    // 134: streamhouse.node.v1.GetQueueMembersResponse
-	(*GetQueuePartitionsResponse)(nil), // 135: streamhouse.node.v1.GetQueuePartitionsResponse
-	(*GetUnsettledResponse)(nil),       // 136: streamhouse.node.v1.GetUnsettledResponse
-	(*LockRecordsResponse)(nil),        // 137: streamhouse.node.v1.LockRecordsResponse
-	(*AwaitRecordsResponse)(nil),       // 138: streamhouse.node.v1.AwaitRecordsResponse
-	(*SettleRecordsResponse)(nil),      // 139: streamhouse.node.v1.SettleRecordsResponse
-	(*RefundRecordsResponse)(nil),      // 140: streamhouse.node.v1.RefundRecordsResponse
-	(*RequeueRecordsResponse)(nil),     // 141: streamhouse.node.v1.RequeueRecordsResponse
-	(*GetMemberRiskResponse)(nil),      // 142: streamhouse.node.v1.GetMemberRiskResponse
+	(*UndoGroupRequest)(nil),           // 40: streamhouse.node.v1.UndoGroupRequest
+	(*UndoGroupResponse)(nil),          // 41: streamhouse.node.v1.UndoGroupResponse
+	(*FetchOffsetsRequest)(nil),        // 42: streamhouse.node.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),       // 43: streamhouse.node.v1.FetchOffsetsResponse
+	(*RunGroupRequest)(nil),            // 44: streamhouse.node.v1.RunGroupRequest
+	(*RunGroupResponse)(nil),           // 45: streamhouse.node.v1.RunGroupResponse
+	(*GetGroupsRequest)(nil),           // 46: streamhouse.node.v1.GetGroupsRequest
+	(*GetGroupsResponse)(nil),          // 47: streamhouse.node.v1.GetGroupsResponse
+	(*GetMirroredGroupsRequest)(nil),   // 48: streamhouse.node.v1.GetMirroredGroupsRequest
+	(*GetMirroredGroupsResponse)(nil),  // 49: streamhouse.node.v1.GetMirroredGroupsResponse
+	(*MirroredGroup)(nil),              // 50: streamhouse.node.v1.MirroredGroup
+	(*ProbePartitionsRequest)(nil),     // 51: streamhouse.node.v1.ProbePartitionsRequest
+	(*PartitionProbe)(nil),             // 52: streamhouse.node.v1.PartitionProbe
+	(*ProbePartitionsResponse)(nil),    // 53: streamhouse.node.v1.ProbePartitionsResponse
+	(*PartitionProbeResult)(nil),       // 54: streamhouse.node.v1.PartitionProbeResult
+	(*GetGroupSummariesRequest)(nil),   // 55: streamhouse.node.v1.GetGroupSummariesRequest
+	(*GetGroupSummariesResponse)(nil),  // 56: streamhouse.node.v1.GetGroupSummariesResponse
+	(*GroupSummary)(nil),               // 57: streamhouse.node.v1.GroupSummary
+	(*TopicLag)(nil),                   // 58: streamhouse.node.v1.TopicLag
+	(*GetGroupReportRequest)(nil),      // 59: streamhouse.node.v1.GetGroupReportRequest
+	(*GetGroupReportResponse)(nil),     // 60: streamhouse.node.v1.GetGroupReportResponse
+	(*GroupPartitionReport)(nil),       // 61: streamhouse.node.v1.GroupPartitionReport
+	(*GroupRebalance)(nil),             // 62: streamhouse.node.v1.GroupRebalance
+	(*GetNodeReportRequest)(nil),       // 63: streamhouse.node.v1.GetNodeReportRequest
+	(*GetNodeReportResponse)(nil),      // 64: streamhouse.node.v1.GetNodeReportResponse
+	(*Group)(nil),                      // 65: streamhouse.node.v1.Group
+	(*GetReplicaRequest)(nil),          // 66: streamhouse.node.v1.GetReplicaRequest
+	(*GetReplicaResponse)(nil),         // 67: streamhouse.node.v1.GetReplicaResponse
+	(*GetReplicasRequest)(nil),         // 68: streamhouse.node.v1.GetReplicasRequest
+	(*GetReplicasResponse)(nil),        // 69: streamhouse.node.v1.GetReplicasResponse
+	(*GetEventsRequest)(nil),           // 70: streamhouse.node.v1.GetEventsRequest
+	(*GetEventsResponse)(nil),          // 71: streamhouse.node.v1.GetEventsResponse
+	(*Event)(nil),                      // 72: streamhouse.node.v1.Event
+	(*EventResource)(nil),              // 73: streamhouse.node.v1.EventResource
+	(*Election)(nil),                   // 74: streamhouse.node.v1.Election
+	(*DigestLogRequest)(nil),           // 75: streamhouse.node.v1.DigestLogRequest
+	(*DigestLogResponse)(nil),          // 76: streamhouse.node.v1.DigestLogResponse
+	(*Server)(nil),                     // 77: streamhouse.node.v1.Server
+	(*ChangeMembershipRequest)(nil),    // 78: streamhouse.node.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 79: streamhouse.node.v1.ChangeMembershipResponse
+	(*TransferLeadershipRequest)(nil),  // 80: streamhouse.node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 81: streamhouse.node.v1.TransferLeadershipResponse
+	(*ForwardKafkaRequest)(nil),        // 82: streamhouse.node.v1.ForwardKafkaRequest
+	(*ForwardKafkaResponse)(nil),       // 83: streamhouse.node.v1.ForwardKafkaResponse
+	(*SampleKey)(nil),                  // 84: streamhouse.node.v1.SampleKey
+	(*RankSamplesRequest)(nil),         // 85: streamhouse.node.v1.RankSamplesRequest
+	(*RankSamplesResponse)(nil),        // 86: streamhouse.node.v1.RankSamplesResponse
+	(*SampleRanking)(nil),              // 87: streamhouse.node.v1.SampleRanking
+	(*RankedSeries)(nil),               // 88: streamhouse.node.v1.RankedSeries
+	(*ReadSamplesRequest)(nil),         // 89: streamhouse.node.v1.ReadSamplesRequest
+	(*SampleSelection)(nil),            // 90: streamhouse.node.v1.SampleSelection
+	(*ReadSamplesResponse)(nil),        // 91: streamhouse.node.v1.ReadSamplesResponse
+	(*SampleResult)(nil),               // 92: streamhouse.node.v1.SampleResult
+	(*SampleSeries)(nil),               // 93: streamhouse.node.v1.SampleSeries
+	(*SampleColumn)(nil),               // 94: streamhouse.node.v1.SampleColumn
+	(*GetTopicRatesRequest)(nil),       // 95: streamhouse.node.v1.GetTopicRatesRequest
+	(*GetTopicRatesResponse)(nil),      // 96: streamhouse.node.v1.GetTopicRatesResponse
+	(*HandOverRequest)(nil),            // 97: streamhouse.node.v1.HandOverRequest
+	(*HandOverResponse)(nil),           // 98: streamhouse.node.v1.HandOverResponse
+	(*GetLoadRequest)(nil),             // 99: streamhouse.node.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),            // 100: streamhouse.node.v1.GetLoadResponse
+	(*GetMirrorStatusRequest)(nil),     // 101: streamhouse.node.v1.GetMirrorStatusRequest
+	(*GetMirrorStatusResponse)(nil),    // 102: streamhouse.node.v1.GetMirrorStatusResponse
+	(*CopyMirrorSchemasRequest)(nil),   // 103: streamhouse.node.v1.CopyMirrorSchemasRequest
+	(*CopyMirrorSchemasResponse)(nil),  // 104: streamhouse.node.v1.CopyMirrorSchemasResponse
+	(*GetMirrorErrorsRequest)(nil),     // 105: streamhouse.node.v1.GetMirrorErrorsRequest
+	(*GetMirrorErrorsResponse)(nil),    // 106: streamhouse.node.v1.GetMirrorErrorsResponse
+	(*GetBalancePlanRequest)(nil),      // 107: streamhouse.node.v1.GetBalancePlanRequest
+	(*GetBalancePlanResponse)(nil),     // 108: streamhouse.node.v1.GetBalancePlanResponse
+	nil,                                // 109: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 110: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	nil,                                // 111: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	nil,                                // 112: streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	(*v1.TransactionRef)(nil),          // 113: streamhouse.meta.v1.TransactionRef
+	(*v1.TransactionCommand)(nil),      // 114: streamhouse.meta.v1.TransactionCommand
+	(*v1.TransactionMarker)(nil),       // 115: streamhouse.meta.v1.TransactionMarker
+	(*v1.ShardTransactionalId)(nil),    // 116: streamhouse.meta.v1.ShardTransactionalId
+	(*v1.GroupUndoPlan)(nil),           // 117: streamhouse.meta.v1.GroupUndoPlan
+	(*v1.GroupCopy)(nil),               // 118: streamhouse.meta.v1.GroupCopy
+	(*v11.NodeReport)(nil),             // 119: streamhouse.v1.NodeReport
+	(*v11.NodeLoad)(nil),               // 120: streamhouse.v1.NodeLoad
+	(*v11.ShardLoad)(nil),              // 121: streamhouse.v1.ShardLoad
+	(*v11.GetMirrorRequest)(nil),       // 122: streamhouse.v1.GetMirrorRequest
+	(*v11.GetMirrorResponse)(nil),      // 123: streamhouse.v1.GetMirrorResponse
+	(*v11.MirrorSpec)(nil),             // 124: streamhouse.v1.MirrorSpec
+	(*v11.GetBalanceResponse)(nil),     // 125: streamhouse.v1.GetBalanceResponse
+	(*PrepareQueueRequest)(nil),        // 126: streamhouse.node.v1.PrepareQueueRequest
+	(*GetQueueMembersRequest)(nil),     // 127: streamhouse.node.v1.GetQueueMembersRequest
+	(*GetQueuePartitionsRequest)(nil),  // 128: streamhouse.node.v1.GetQueuePartitionsRequest
+	(*GetUnsettledRequest)(nil),        // 129: streamhouse.node.v1.GetUnsettledRequest
+	(*LockRecordsRequest)(nil),         // 130: streamhouse.node.v1.LockRecordsRequest
+	(*AwaitRecordsRequest)(nil),        // 131: streamhouse.node.v1.AwaitRecordsRequest
+	(*SettleRecordsRequest)(nil),       // 132: streamhouse.node.v1.SettleRecordsRequest
+	(*RefundRecordsRequest)(nil),       // 133: streamhouse.node.v1.RefundRecordsRequest
+	(*RequeueRecordsRequest)(nil),      // 134: streamhouse.node.v1.RequeueRecordsRequest
+	(*GetMemberRiskRequest)(nil),       // 135: streamhouse.node.v1.GetMemberRiskRequest
+	(*PrepareQueueResponse)(nil),       // 136: streamhouse.node.v1.PrepareQueueResponse
+	(*GetQueueMembersResponse)(nil),    // 137: streamhouse.node.v1.GetQueueMembersResponse
+	(*GetQueuePartitionsResponse)(nil), // 138: streamhouse.node.v1.GetQueuePartitionsResponse
+	(*GetUnsettledResponse)(nil),       // 139: streamhouse.node.v1.GetUnsettledResponse
+	(*LockRecordsResponse)(nil),        // 140: streamhouse.node.v1.LockRecordsResponse
+	(*AwaitRecordsResponse)(nil),       // 141: streamhouse.node.v1.AwaitRecordsResponse
+	(*SettleRecordsResponse)(nil),      // 142: streamhouse.node.v1.SettleRecordsResponse
+	(*RefundRecordsResponse)(nil),      // 143: streamhouse.node.v1.RefundRecordsResponse
+	(*RequeueRecordsResponse)(nil),     // 144: streamhouse.node.v1.RequeueRecordsResponse
+	(*GetMemberRiskResponse)(nil),      // 145: streamhouse.node.v1.GetMemberRiskResponse
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	107, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	109, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,   // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
-	111, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	112, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
+	113, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	114, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
 	8,   // 4: streamhouse.node.v1.RunTransactionRequest.writes:type_name -> streamhouse.node.v1.PartitionBatch
-	111, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	113, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
-	114, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	113, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	115, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
+	116, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
 	17,  // 8: streamhouse.node.v1.GetTransactionsResponse.parts:type_name -> streamhouse.node.v1.OpenPart
-	111, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	113, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
 	19,  // 10: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	22,  // 11: streamhouse.node.v1.GetHighWatermarkResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	32,  // 12: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
@@ -7258,149 +7403,153 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	23,  // 15: streamhouse.node.v1.FetchResponse.aborted:type_name -> streamhouse.node.v1.AbortedOffsets
 	22,  // 16: streamhouse.node.v1.FindOffsetResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	38,  // 17: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	38,  // 18: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	48,  // 19: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
-	115, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
-	50,  // 21: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
-	52,  // 22: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
-	55,  // 23: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
-	56,  // 24: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
-	59,  // 25: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
-	60,  // 26: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	116, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
-	63,  // 28: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	75,  // 29: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	108, // 30: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	70,  // 31: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
-	72,  // 32: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
-	71,  // 33: streamhouse.node.v1.Event.resources:type_name -> streamhouse.node.v1.EventResource
-	63,  // 34: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	63,  // 35: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,   // 36: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	63,  // 37: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	85,  // 38: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
-	86,  // 39: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
-	82,  // 40: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	88,  // 41: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
-	82,  // 42: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
-	90,  // 43: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
-	91,  // 44: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
-	82,  // 45: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	92,  // 46: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	117, // 47: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
-	118, // 48: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
-	119, // 49: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
-	120, // 50: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
-	121, // 51: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
-	109, // 52: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	110, // 53: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
-	122, // 54: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
-	65,  // 55: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,   // 56: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,   // 57: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,   // 58: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,   // 59: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	20,  // 60: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	30,  // 61: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	24,  // 62: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
-	26,  // 63: streamhouse.node.v1.NodeService.ForgetProducers:input_type -> streamhouse.node.v1.ForgetProducersRequest
-	28,  // 64: streamhouse.node.v1.NodeService.FindTopicGroups:input_type -> streamhouse.node.v1.FindTopicGroupsRequest
-	33,  // 65: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	35,  // 66: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	37,  // 67: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	40,  // 68: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	42,  // 69: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	44,  // 70: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	46,  // 71: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
-	49,  // 72: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	53,  // 73: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	57,  // 74: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	80,  // 75: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	123, // 76: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
-	124, // 77: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
-	125, // 78: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
-	126, // 79: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
-	9,   // 80: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
-	11,  // 81: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
-	13,  // 82: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
-	15,  // 83: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
-	95,  // 84: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
-	97,  // 85: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
-	105, // 86: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
-	99,  // 87: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
-	103, // 88: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
-	101, // 89: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
-	127, // 90: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
-	128, // 91: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
-	129, // 92: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
-	130, // 93: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
-	131, // 94: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
-	132, // 95: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
-	61,  // 96: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	64,  // 97: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	66,  // 98: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	68,  // 99: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	73,  // 100: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	76,  // 101: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	78,  // 102: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	83,  // 103: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	87,  // 104: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	93,  // 105: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,   // 106: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,   // 107: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,   // 108: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	18,  // 109: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	21,  // 110: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	31,  // 111: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	25,  // 112: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
-	27,  // 113: streamhouse.node.v1.NodeService.ForgetProducers:output_type -> streamhouse.node.v1.ForgetProducersResponse
-	29,  // 114: streamhouse.node.v1.NodeService.FindTopicGroups:output_type -> streamhouse.node.v1.FindTopicGroupsResponse
-	34,  // 115: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	36,  // 116: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	39,  // 117: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	41,  // 118: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	43,  // 119: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	45,  // 120: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	47,  // 121: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
-	51,  // 122: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	54,  // 123: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	58,  // 124: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	81,  // 125: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	133, // 126: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
-	134, // 127: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
-	135, // 128: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
-	136, // 129: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
-	10,  // 130: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
-	12,  // 131: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
-	14,  // 132: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
-	16,  // 133: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
-	96,  // 134: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
-	98,  // 135: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
-	106, // 136: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
-	100, // 137: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
-	104, // 138: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
-	102, // 139: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
-	137, // 140: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
-	138, // 141: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
-	139, // 142: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
-	140, // 143: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
-	141, // 144: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
-	142, // 145: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
-	62,  // 146: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	65,  // 147: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	67,  // 148: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	69,  // 149: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	74,  // 150: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	77,  // 151: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	79,  // 152: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	84,  // 153: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	89,  // 154: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	94,  // 155: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	106, // [106:156] is the sub-list for method output_type
-	56,  // [56:106] is the sub-list for method input_type
-	56,  // [56:56] is the sub-list for extension type_name
-	56,  // [56:56] is the sub-list for extension extendee
-	0,   // [0:56] is the sub-list for field type_name
+	38,  // 18: streamhouse.node.v1.CommitOffsetsResponse.previous:type_name -> streamhouse.node.v1.GroupOffset
+	117, // 19: streamhouse.node.v1.UndoGroupResponse.plan:type_name -> streamhouse.meta.v1.GroupUndoPlan
+	38,  // 20: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
+	50,  // 21: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
+	118, // 22: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	52,  // 23: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
+	54,  // 24: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
+	57,  // 25: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
+	58,  // 26: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
+	61,  // 27: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
+	62,  // 28: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
+	119, // 29: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	65,  // 30: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
+	77,  // 31: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	110, // 32: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	72,  // 33: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
+	74,  // 34: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
+	73,  // 35: streamhouse.node.v1.Event.resources:type_name -> streamhouse.node.v1.EventResource
+	65,  // 36: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	65,  // 37: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,   // 38: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	65,  // 39: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	87,  // 40: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
+	88,  // 41: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
+	84,  // 42: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	90,  // 43: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
+	84,  // 44: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
+	92,  // 45: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
+	93,  // 46: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
+	84,  // 47: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	94,  // 48: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
+	120, // 49: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
+	121, // 50: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
+	122, // 51: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
+	123, // 52: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
+	124, // 53: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
+	111, // 54: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	112, // 55: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	125, // 56: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
+	67,  // 57: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,   // 58: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,   // 59: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,   // 60: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,   // 61: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	20,  // 62: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	30,  // 63: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	24,  // 64: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
+	26,  // 65: streamhouse.node.v1.NodeService.ForgetProducers:input_type -> streamhouse.node.v1.ForgetProducersRequest
+	28,  // 66: streamhouse.node.v1.NodeService.FindTopicGroups:input_type -> streamhouse.node.v1.FindTopicGroupsRequest
+	33,  // 67: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	35,  // 68: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	37,  // 69: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	42,  // 70: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	44,  // 71: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	46,  // 72: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	48,  // 73: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
+	40,  // 74: streamhouse.node.v1.NodeService.UndoGroup:input_type -> streamhouse.node.v1.UndoGroupRequest
+	51,  // 75: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	55,  // 76: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	59,  // 77: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	82,  // 78: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	126, // 79: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
+	127, // 80: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
+	128, // 81: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
+	129, // 82: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
+	9,   // 83: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
+	11,  // 84: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
+	13,  // 85: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
+	15,  // 86: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
+	97,  // 87: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
+	99,  // 88: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
+	107, // 89: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
+	101, // 90: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
+	105, // 91: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
+	103, // 92: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
+	130, // 93: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
+	131, // 94: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
+	132, // 95: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
+	133, // 96: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
+	134, // 97: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
+	135, // 98: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
+	63,  // 99: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	66,  // 100: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	68,  // 101: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	70,  // 102: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	75,  // 103: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	78,  // 104: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	80,  // 105: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	85,  // 106: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	89,  // 107: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	95,  // 108: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,   // 109: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,   // 110: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,   // 111: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	18,  // 112: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	21,  // 113: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	31,  // 114: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	25,  // 115: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
+	27,  // 116: streamhouse.node.v1.NodeService.ForgetProducers:output_type -> streamhouse.node.v1.ForgetProducersResponse
+	29,  // 117: streamhouse.node.v1.NodeService.FindTopicGroups:output_type -> streamhouse.node.v1.FindTopicGroupsResponse
+	34,  // 118: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	36,  // 119: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	39,  // 120: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	43,  // 121: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	45,  // 122: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	47,  // 123: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	49,  // 124: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
+	41,  // 125: streamhouse.node.v1.NodeService.UndoGroup:output_type -> streamhouse.node.v1.UndoGroupResponse
+	53,  // 126: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	56,  // 127: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	60,  // 128: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	83,  // 129: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	136, // 130: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
+	137, // 131: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
+	138, // 132: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
+	139, // 133: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
+	10,  // 134: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12,  // 135: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14,  // 136: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	16,  // 137: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
+	98,  // 138: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
+	100, // 139: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
+	108, // 140: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
+	102, // 141: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
+	106, // 142: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
+	104, // 143: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
+	140, // 144: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
+	141, // 145: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
+	142, // 146: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
+	143, // 147: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
+	144, // 148: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
+	145, // 149: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
+	64,  // 150: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	67,  // 151: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	69,  // 152: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	71,  // 153: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	76,  // 154: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	79,  // 155: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	81,  // 156: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	86,  // 157: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	91,  // 158: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	96,  // 159: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	109, // [109:160] is the sub-list for method output_type
+	58,  // [58:109] is the sub-list for method input_type
+	58,  // [58:58] is the sub-list for extension type_name
+	58,  // [58:58] is the sub-list for extension extendee
+	0,   // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -7411,14 +7560,14 @@ func file_streamhouse_node_v1_node_proto_init() {
 	file_streamhouse_node_v1_queue_admin_proto_init()
 	file_streamhouse_node_v1_queue_delivery_proto_init()
 	file_streamhouse_node_v1_node_proto_msgTypes[7].OneofWrappers = []any{}
-	file_streamhouse_node_v1_node_proto_msgTypes[58].OneofWrappers = []any{}
+	file_streamhouse_node_v1_node_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   110,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

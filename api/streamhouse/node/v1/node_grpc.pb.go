@@ -38,6 +38,7 @@ const (
 	NodeService_RunGroup_FullMethodName           = "/streamhouse.node.v1.NodeService/RunGroup"
 	NodeService_GetGroups_FullMethodName          = "/streamhouse.node.v1.NodeService/GetGroups"
 	NodeService_GetMirroredGroups_FullMethodName  = "/streamhouse.node.v1.NodeService/GetMirroredGroups"
+	NodeService_UndoGroup_FullMethodName          = "/streamhouse.node.v1.NodeService/UndoGroup"
 	NodeService_ProbePartitions_FullMethodName    = "/streamhouse.node.v1.NodeService/ProbePartitions"
 	NodeService_GetGroupSummaries_FullMethodName  = "/streamhouse.node.v1.NodeService/GetGroupSummaries"
 	NodeService_GetGroupReport_FullMethodName     = "/streamhouse.node.v1.NodeService/GetGroupReport"
@@ -114,6 +115,9 @@ type NodeServiceClient interface {
 	// GetMirroredGroups returns the consumer groups of a shard that a mirror selects. It must be sent to the shard's
 	// leader. Nodes before feature level 14 do not implement it.
 	GetMirroredGroups(ctx context.Context, in *GetMirroredGroupsRequest, opts ...grpc.CallOption) (*GetMirroredGroupsResponse, error)
+	// UndoGroup plans or executes an undo of a change to a consumer group's offsets. It must be sent to the group's
+	// coordinator. Nodes before feature level 19 do not implement it.
+	UndoGroup(ctx context.Context, in *UndoGroupRequest, opts ...grpc.CallOption) (*UndoGroupResponse, error)
 	// ProbePartitions returns the high watermarks of partitions and the timestamps of records. It must be sent to the
 	// shard's leader. Older releases do not implement it, nor the two methods that follow.
 	ProbePartitions(ctx context.Context, in *ProbePartitionsRequest, opts ...grpc.CallOption) (*ProbePartitionsResponse, error)
@@ -358,6 +362,16 @@ func (c *nodeServiceClient) GetMirroredGroups(ctx context.Context, in *GetMirror
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetMirroredGroupsResponse)
 	err := c.cc.Invoke(ctx, NodeService_GetMirroredGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) UndoGroup(ctx context.Context, in *UndoGroupRequest, opts ...grpc.CallOption) (*UndoGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UndoGroupResponse)
+	err := c.cc.Invoke(ctx, NodeService_UndoGroup_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -744,6 +758,9 @@ type NodeServiceServer interface {
 	// GetMirroredGroups returns the consumer groups of a shard that a mirror selects. It must be sent to the shard's
 	// leader. Nodes before feature level 14 do not implement it.
 	GetMirroredGroups(context.Context, *GetMirroredGroupsRequest) (*GetMirroredGroupsResponse, error)
+	// UndoGroup plans or executes an undo of a change to a consumer group's offsets. It must be sent to the group's
+	// coordinator. Nodes before feature level 19 do not implement it.
+	UndoGroup(context.Context, *UndoGroupRequest) (*UndoGroupResponse, error)
 	// ProbePartitions returns the high watermarks of partitions and the timestamps of records. It must be sent to the
 	// shard's leader. Older releases do not implement it, nor the two methods that follow.
 	ProbePartitions(context.Context, *ProbePartitionsRequest) (*ProbePartitionsResponse, error)
@@ -881,6 +898,9 @@ func (UnimplementedNodeServiceServer) GetGroups(context.Context, *GetGroupsReque
 }
 func (UnimplementedNodeServiceServer) GetMirroredGroups(context.Context, *GetMirroredGroupsRequest) (*GetMirroredGroupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetMirroredGroups not implemented")
+}
+func (UnimplementedNodeServiceServer) UndoGroup(context.Context, *UndoGroupRequest) (*UndoGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UndoGroup not implemented")
 }
 func (UnimplementedNodeServiceServer) ProbePartitions(context.Context, *ProbePartitionsRequest) (*ProbePartitionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProbePartitions not implemented")
@@ -1289,6 +1309,24 @@ func _NodeService_GetMirroredGroups_Handler(srv interface{}, ctx context.Context
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServiceServer).GetMirroredGroups(ctx, req.(*GetMirroredGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_UndoGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UndoGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).UndoGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_UndoGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).UndoGroup(ctx, req.(*UndoGroupRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1975,6 +2013,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMirroredGroups",
 			Handler:    _NodeService_GetMirroredGroups_Handler,
+		},
+		{
+			MethodName: "UndoGroup",
+			Handler:    _NodeService_UndoGroup_Handler,
 		},
 		{
 			MethodName: "ProbePartitions",

@@ -68,6 +68,16 @@ test("a reset shows its plan first, and commits exactly that plan", async ({ pag
   await confirm(await openDialog(page, "Delete group"), "replayer", "Delete group");
   await expect(title(page)).toHaveText("Consumer groups");
   await expect(committed()).rejects.toThrow(/does not exist|not found/i);
+
+  await visit(page, "groups/replayer");
+  const undo = await openDialog(page, "Undo");
+  await expect.poll(() => cells(page, "Plan", "From", "To")).toEqual([["none", "10"]]);
+  await field(undo, "Go back to before").selectOption("1");
+  await expect.poll(() => cells(page, "Plan", "From", "To")).toEqual([["none", "3"]]);
+  await audit(page, "the plan of an undo");
+  await confirm(undo, "replayer", "Restore the offsets");
+  await expect.poll(() => cells(page, "Lag by partition", "Committed")).toEqual([["3"]]);
+  await expect(page.getByRole("main")).toContainText("The undo at");
 });
 
 test("a group with members cannot be reset", async ({ page, ledger }) => {

@@ -13,6 +13,7 @@ import { lagTime, outlooks, StateBadge } from "./badges";
 import { Members, Rebalances } from "./members";
 import { Diagnosis, PartitionLags } from "./partitions";
 import { ResetOffsets } from "./reset";
+import { DeletedGroup, UndoNotice } from "./undo";
 
 export function GroupPage({ name }: { name: string }): VNode {
   const params = { path: { group: name } };
@@ -34,12 +35,19 @@ export function GroupPage({ name }: { name: string }): VNode {
               run={() => request((signal) => api.DELETE("/groups/{group}", { params, signal }))}
               onDone={() => navigate(href(["groups"]), "replace")}
             >
-              <p>This permanently deletes the group and its committed offsets. Its consumers must be stopped first.</p>
+              <p>
+                This deletes the group and its committed offsets. Its consumers must be stopped first. During the
+                undelete window, you can undo the deletion on this page.
+              </p>
             </Action>
           )}
         </>
       }
     >
+      {g?.undoable && (
+        <UndoNotice group={name} change={g.undoable} readOnly={!g.actions.includes("reset")} onDone={group.reload} />
+      )}
+      {group.error?.reason === "GROUP_NOT_FOUND" && <DeletedGroup group={name} onDone={group.reload} />}
       <Loaded resource={group}>
         {(g) => (
           <>

@@ -10,7 +10,7 @@ import { OffsetInput, TimeInput } from "../records/toolbar";
 
 export const targets = { start: "The oldest record", end: "The end", timestamp: "A time", offset: "An offset" };
 
-function effect({ from, to }: Move): string {
+export function effect({ from, to }: Move): string {
   if (from === undefined) return "First commit";
   const moved = BigInt(to) - BigInt(from);
   if (moved === 0n) return "No change";
@@ -69,7 +69,7 @@ function Steps({ group, onClose, onDone }: { group: Group; onClose: () => void; 
   }
 
   const apply = async (): Promise<void> => {
-    const params = { path: { group: group.name, topic: plan.topic } };
+    const params = { path: { group: group.name, topic: plan.topic }, query: { reset: true } };
     const body = { offsets: plan.moves.map((m) => ({ partition: m.partition, offset: m.to })) };
     await request((signal) => api.PUT("/groups/{group}/offsets/{topic}", { params, body, signal }));
     onClose();

@@ -1,0 +1,63 @@
+package kafka
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/shard/group"
+)
+
+func TestCommitsOfJavaAdminAreSaved(t *testing.T) {
+	f, coordinator := newGroupFixture(t)
+	saved := 0
+	for i, tt := range []struct {
+		clientID, software string
+		describes, isReset bool
+	}{
+		{"consumer-g-1", javaSoftwareName, false, false},
+		{"adminclient-1", javaSoftwareName, false, true},
+		{"ops", javaSoftwareName, true, true},
+		{"kgo", "kgo", true, false},
+	} {
+		c := f.dial(t)
+		hello := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: tt.software, ClientSoftwareVersion: "1"}
+		roundTrip(t, c, hello, &kmsg.ApiVersionsResponse{})
+		if tt.describes {
+			roundTrip(t, c, &kmsg.DescribeGroupsRequest{Groups: []string{"g"}}, &kmsg.DescribeGroupsResponse{})
+		}
+		commit := &kmsg.OffsetCommitRequest{Version: 8, Group: "g", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+			{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: int64(i)}}},
+		}}
+		_, err := c.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(tt.clientID)).AppendRequest(nil, commit, 7))
+		require.NoError(t, err)
+		require.Zero(t, readResponse(t, c, 7, &kmsg.OffsetCommitResponse{Version: 8}).Topics[0].Partitions[0].ErrorCode)
+		if tt.isReset {
+			saved++
+		}
+		plan, _ := coordinator.PlanUndo("g", 0)
+		require.Len(t, plan.Changes, saved, "%+v", tt)
+	}
+}
+
+func TestDeletedOffsetsAreSaved(t *testing.T) {
+	f, coordinator := newGroupFixture(t)
+	topic, _ := f.Meta.View().Topic("t")
+	offsets := []group.Offset{{PartitionID: topic.PartitionIDs[0], Offset: 3}, {PartitionID: topic.PartitionIDs[1], Offset: 4}}
+	require.NoError(t, coordinator.CommitOffsets(t.Context(), "g", group.Committer{}, offsets))
+	roundTrip(t, f.dial(t), &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{
+		{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 1}}},
+	}}, &kmsg.OffsetDeleteResponse{})
+	roundTrip(t, f.dial(t), &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, &kmsg.DeleteGroupsResponse{})
+
+	plan, err := coordinator.PlanUndo("g", 1)
+	require.NoError(t, err)
+	require.Equal(t, group.ActionDeleteGroup, plan.Changes[0].Action)
+	require.Equal(t, group.ActionDeleteOffsets, plan.Changes[1].Action)
+	_, err = coordinator.Undo(t.Context(), "g", 1, plan.Revision())
+	require.NoError(t, err)
+	restored, err := coordinator.Offsets(t.Context(), "g", nil)
+	require.NoError(t, err)
+	require.Equal(t, offsets, restored)
+}

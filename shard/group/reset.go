@@ -1,0 +1,118 @@
+package group
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/group/classic"
+)
+
+// A tool that resets offsets and a consumer that assigns partitions itself send the same commit. The coordinator treats
+// a commit without membership as a reset if it changes an offset, and:
+//
+//   - the listener knows that it comes from a tool;
+//   - it replaces an offset that members have committed; or
+//   - it moves an offset backward, and the group's latest saved change, if any, is an undo.
+//
+// Every other commit is progress, and is logged as it always was. See docs/internals/adr/0063-undo-for-offsets.md.
+
+// ExternalCommit is a commit from a client that is not a member of the group.
+type ExternalCommit struct {
+	Offsets []Offset
+	// Reset is set if the client is known to be a tool rather than a consumer.
+	Reset bool
+	// Kafka is set for a Kafka client. Its offsets must meet the requirements of CommitKafka.
+	Kafka *classic.MemberRef
+}
+
+// SetUndoWindow sets how long replaced offsets are saved. Call it before the coordinator is used.
+func (c *Coordinator) SetUndoWindow(d time.Duration) { c.undoWindow = d }
+
+// savesOffsets reports whether a command that replaces offsets should save them.
+func (c *Coordinator) savesOffsets() bool {
+	return c.undoWindow > 0 && c.view().FeatureLevel() >= fsm.FeatureLevelUndelete
+}
+
+// newSave returns the Save for a command that is proposed now, or nil if offsets are not saved.
+func (c *Coordinator) newSave() *Save {
+	if !c.savesOffsets() {
+		return nil
+	}
+	nowMs := time.Now().UnixMilli()
+	return &Save{TimeMs: nowMs, ExpiresMs: nowMs + c.undoWindow.Milliseconds()}
+}
+
+// CommitExternal atomically stores the offsets of a client that is not a member. If the commit is a reset, it returns
+// the previous offset for each of its partitions, or -1 if there was none. It may do so even together with an error.
+func (c *Coordinator) CommitExternal(ctx context.Context, name string, e ExternalCommit) (previous []Offset, err error) {
+	if err := c.log.Ready(); err != nil {
+		return nil, err
+	}
+	// Only the saved state keeps an inferred reset from recurring with every commit, so nothing is inferred without it.
+	infer := c.savesOffsets()
+	c.log.Read(func(r *Registry) {
+		if e.Reset && r.changesOffsets(name, e.Offsets) || infer && r.looksLikeReset(name, e.Offsets) {
+			for _, o := range e.Offsets {
+				previous = append(previous, Offset{PartitionID: o.PartitionID, Offset: r.position(name, o.PartitionID)})
+			}
+		}
+	})
+	var save *Save
+	if previous != nil {
+		save = c.newSave()
+	}
+	if e.Kafka != nil {
+		return previous, c.commitKafka(ctx, name, *e.Kafka, e.Offsets, save)
+	}
+	return previous, c.commitNative(ctx, Commit{Group: name, Offsets: e.Offsets, save: save})
+}
+
+// position returns a group's committed offset for a partition, or -1 if it has none.
+func (r *Registry) position(name string, id uint64) int64 {
+	if o, has := r.committed(name, id); has {
+		return max(o.offset, -1)
+	}
+	return -1
+}
+
+func (r *Registry) changesOffsets(name string, offsets []Offset) bool {
+	return slices.ContainsFunc(offsets, func(o Offset) bool { return r.position(name, o.PartitionID) != max(o.Offset, -1) })
+}
+
+// looksLikeReset reports whether a commit without membership is unlike the progress of a consumer.
+func (r *Registry) looksLikeReset(name string, offsets []Offset) bool {
+	g := r.groups[name]
+	if g == nil || !g.empty() {
+		return false
+	}
+	backward := false
+	for _, o := range offsets {
+		old, has := g.offsets[o.PartitionID]
+		if !has || old.offset == o.Offset {
+			continue
+		}
+		if g.hadMembers() && (g.resetMs == 0 || old.timeMs < g.resetMs) {
+			return true
+		}
+		backward = backward || o.Offset < old.offset
+	}
+	if !backward {
+		return false
+	}
+	// A consumer that restarts from a checkpoint of its own moves backward too, and must not bury a saved mistake.
+	nowMs := time.Now().UnixMilli()
+	latest := r.saved[name].at(nowMs).latest()
+	return latest == nil || latest.Action == ActionUndo || latest.continuedBy(ActionReset, nowMs, partitionIDs(offsets))
+}
+
+// noteCommit maintains resetMs when offsets are stored.
+func (g *groupEntry) noteCommit(timeMs int64, isReset bool) {
+	switch {
+	case !g.empty():
+		g.resetMs = 0
+	case isReset && g.resetMs == 0 && g.hadMembers():
+		g.resetMs = timeMs
+	}
+}
