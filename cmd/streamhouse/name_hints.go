@@ -84,8 +84,8 @@ func (a *app) withNameHints(ctx context.Context, admin *client.Admin, err error)
 			if !l.isUnlisted(ctx, n.kind, n.name) {
 				continue
 			}
-			if n.kind == topicKind && l.isInTrash(ctx, n.name) {
-				err = fmt.Errorf("%w\ntopic %s was deleted, and can still be restored; see %s", err, n.name, listDeletedCommand)
+			if hint := l.trashHint(ctx, n); hint != "" {
+				err = fmt.Errorf("%w\n%s", err, hint)
 				continue
 			}
 			switch closest := suggest(n.name, l.list(ctx, n.kind).names); {
@@ -98,4 +98,18 @@ func (a *app) withNameHints(ctx context.Context, admin *client.Admin, err error)
 		}
 	})
 	return err
+}
+
+// trashHint says how to restore a missing topic, or returns "" if it is not known to be in the trash.
+func (l *nameLookup) trashHint(ctx context.Context, n typedName) string {
+	if n.kind != topicKind || l.isRestricted(ctx) {
+		return ""
+	}
+	trash, err := l.admin.ListDeletedTopics(ctx, n.name)
+	if err != nil || len(trash.Topics) == 0 {
+		return ""
+	}
+	latest := trash.Topics[0]
+	return fmt.Sprintf(`topic %s was deleted on %s; "streamhouse topic undelete %[1]s" restores it until %[3]s`,
+		latest.Name, shortTime(latest.Deleted), shortTime(latest.Expires))
 }

@@ -95,6 +95,20 @@ func TestErrorsSuggestUsersSubjectsAndMirrors(t *testing.T) {
 	})
 }
 
+func TestErrorsPointToTheTrash(t *testing.T) {
+	s := newShell(t, "orders", "orders-eu", "prices")
+	s.okLines("topic delete orders")
+	for _, line := range []string{"topic describe orders", "produce orders", "consume orders", "group reset g --topic orders --to end"} {
+		r := s.run("", strings.Fields(line)...)
+		require.Equal(t, exitFailed, r.code, line)
+		require.Regexp(t, `\ntopic orders was deleted on .+; "streamhouse topic undelete orders" restores it until .+\n$`, r.stderr, line)
+	}
+	s.requireHints(map[string]string{
+		"topic undelete ordrs": "did you mean orders?", "topic delete ordrs --permanent --id 1234 --yes": "did you mean orders?",
+		"topic undelete price": "", "topic describe price": "did you mean prices?",
+	})
+}
+
 func TestNotesOnGroupsAndTopics(t *testing.T) {
 	s := newShell(t, "invoices-eu")
 	s.addPayroll()
@@ -156,15 +170,15 @@ func TestHintsOmitWhatTheCallerMayNotDescribe(t *testing.T) {
 		"acl add --user ANONYMOUS --operation describe --topic public-*,secret-plan", "user create root --admin")
 	_, err := s.meta.Propose(t.Context(), fsm.NewCommand(&metav1.ChangeAccess{Mode: "enforce"}))
 	require.NoError(t, err)
-	s.requireHints(map[string]string{"topic describe public-price": "did you mean public-prices?", "topic describe secret-plan": ""})
 
 	denied := func(method string) error {
-		if method == "GetTopic" {
+		if method == "GetTopic" || method == "ListDeletedTopics" {
 			t.Error("the lookup has sent a request that the cluster may deny")
 		}
 		return nil
 	}
 	s.before.Store(&denied)
+	s.requireHints(map[string]string{"txn list --topic public-price": "did you mean public-prices?", "txn list --topic secret-plan": ""})
 	s.requireNotes(exitOK, "acl add --user root --operation read --topic secret-plans,secret-plant,public-prices")
 	s.requireNotes(exitOK, "acl add --user root --operation read --topic public-price",
 		`topic "public-price" is not among those that you may describe; did you mean public-prices?`)

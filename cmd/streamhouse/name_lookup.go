@@ -111,15 +111,6 @@ func (l *nameLookup) isMissing(ctx context.Context, kind *nameKind, name string)
 	return errors.Is(kind.describe(ctx, l.admin, name), kind.notFound)
 }
 
-// isInTrash reports whether a deleted topic had the name.
-func (l *nameLookup) isInTrash(ctx context.Context, name string) bool {
-	if l.isRestricted(ctx) {
-		return false
-	}
-	trash, err := l.admin.ListDeletedTopics(ctx, name)
-	return err == nil && trash.Total > 0
-}
-
 // isRestricted reports whether ACLs apply to the caller. A lookup then avoids the requests that need a permission which
 // the command does not, because their denials would appear in the audit log and in alerts.
 func (l *nameLookup) isRestricted(ctx context.Context) bool {

@@ -52,7 +52,7 @@ func TestUndeleteRestoresRecordsOffsetsAndQueues(t *testing.T) {
 	require.Regexp(t, `\ndeleted topic t; "streamhouse topic undelete t" restores it until `+anyShortTime+`\n$`, s.topic("delete t").stderr)
 	require.Regexp(t, `^TOPIC +ID +DELETED +BY +PARTITIONS +SIZE +EXPIRES\nt +abababab +`+anyShortTime+` +anonymous +1 +2 B +in \w+\n$`,
 		s.topic("list --deleted").stdout)
-	require.Contains(t, s.topic("describe t").stderr, "topic t was deleted, and can still be restored")
+	require.Contains(t, s.topic("describe t").stderr, `"streamhouse topic undelete t" restores it`)
 
 	const restored = " t (abababab): 1 partition, 2 B, groups audit and billing, queue mail\n"
 	require.Equal(t, "would restore"+restored, s.topic("undelete t --dry-run").stdout)
