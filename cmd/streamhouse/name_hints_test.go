@@ -139,19 +139,21 @@ func TestNotesOnRules(t *testing.T) {
 	for _, step := range [][]string{
 		{read + "--user billing --topic invoices --group payroll,mailer --subject orders-value --transactional-id x --cluster"},
 		{read + "--user *,ANONYMOUS --topic *,invoce* --group pay*"},
-		{"acl add --operation read,write --user User:biling --topic invoces --group payrol -o json",
-			biling, invoces, `group "payrol" does not exist; did you mean payroll?`},
+		{
+			"acl add --operation read,write --user User:biling --topic invoces --group payrol -o json",
+			biling, invoces, `group "payrol" does not exist; did you mean payroll?`,
+		},
 		{read + "--user biling --cluster", biling},
 		{read + "--user shipping --topic parcels", `user "shipping"` + noUser, `topic "parcels" does not exist`},
 		{"acl add --operation write --user shipping --topic parcels"},
-		{read + "--user shiping --cluster", `user "shiping"` + noUser + "; did you mean shipping?"},
+		{read + "--user shippin --cluster", `user "shippin"` + noUser + "; did you mean shipping?"},
 		{"quota set --user billing --requests 1"},
 		{"quota set --user shipping --requests 1"},
 		{"quota set --default --requests 100000"},
 		{"quota set --user biling --requests 1", biling},
 		{"acl list"},
 		{"acl list --user billings", `user "billings"` + noUser + "; did you mean billing?"},
-		{"acl remove --operation read --user shiping --cluster"},
+		{"acl remove --operation read --user shippin --cluster"},
 		{"schema config orders-value"},
 		{"schema config :.staging:"},
 		{"schema config order-value --compatibility none", `subject "order-value" does not exist; did you mean orders-value?`},
@@ -174,6 +176,7 @@ func TestHintsOmitWhatTheCallerMayNotDescribe(t *testing.T) {
 	denied := func(method string) error {
 		if method == "GetTopic" || method == "ListDeletedTopics" {
 			t.Error("the lookup has sent a request that the cluster may deny")
+			return status.Error(codes.PermissionDenied, "denied")
 		}
 		return nil
 	}
