@@ -30,8 +30,9 @@ func (c *connection) destructiveRunE(a *app, fn adminCommand) func(*cobra.Comman
 	})
 }
 
-// withConfirmedAdmin is like withDestructiveAdmin, and calls prompt if ask is set. The time that the user takes does not
-// count toward --timeout. One client serves all steps, so that the change goes to the cluster that the prompt has named.
+// withConfirmedAdmin is like withDestructiveAdmin, and calls prompt if ask is set. The time that the user takes does
+// not count toward --timeout. One client serves all steps, so that the change goes to the cluster that the prompt has
+// named.
 func (c *connection) withConfirmedAdmin(
 	ctx context.Context, a *app, ask bool, prompt func() error, fn func(context.Context, *client.Admin) error,
 ) error {

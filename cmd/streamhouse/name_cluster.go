@@ -12,9 +12,9 @@ import (
 const clusterNameTimeout = 5 * time.Second
 
 // nameCluster tells the user on stderr which cluster c is connected to. It must precede the preview, the prompt and
-// the change of a destructive command, which must stop if it fails. withDestructiveAdmin ensures that, so only a command
-// that is destructive with certain flags, or that has no overall deadline, calls it directly. It sets c.description for
-// use in a prompt, such as "cluster prod at n1:50051". Later calls print nothing.
+// the change of a destructive command, which must stop if it fails. withDestructiveAdmin ensures that, so only a
+// command that is destructive with certain flags, or that has no overall deadline, calls it directly. It sets
+// c.description for use in a prompt, such as "cluster prod at n1:50051". Later calls print nothing.
 func (a *app) nameCluster(ctx context.Context, c *connection, admin *client.Admin) error {
 	if c.profile != "" && c.target.profile == "" {
 		return usagef("--profile %s conflicts with $%s, so nothing was changed; unset the variable, or remove --profile", c.profile, envAddr)

@@ -29,7 +29,8 @@ func (s *shell) okLines(lines ...string) {
 	}
 }
 
-// requireHints runs each command line, and requires it to fail with the given line after its error, or with none for "".
+// requireHints runs each command line, and requires it to fail with the given line after its error, or with none for
+// "".
 func (s *shell) requireHints(lines map[string]string) {
 	s.t.Helper()
 	for line, want := range lines {

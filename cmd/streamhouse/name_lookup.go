@@ -27,8 +27,8 @@ type nameKind struct {
 	notFound client.Reason
 	// list returns the names that the caller may describe.
 	list finder
-	// describe queries one name, and fails with a denial instead of notFound if the caller may not see it. It is nil if list
-	// omits no names.
+	// describe queries one name, and fails with a denial instead of notFound if the caller may not see it. It is nil if
+	// list omits no names.
 	describe func(ctx context.Context, admin *client.Admin, name string) error
 }
 

@@ -78,8 +78,9 @@ func aclKey(acl client.ACL) client.ACL {
 	return acl
 }
 
-// noteUnknownInRules is like noteUnknownNames for the names in an ACL or a quota. changed holds the ACLs of the command.
-// A name that another ACL has is established, like that of a certificate or of a topic that will be created later.
+// noteUnknownInRules is like noteUnknownNames for the names in an ACL or a quota. changed holds the ACLs of the
+// command. A name that another ACL has is established, like that of a certificate or of a topic that will be created
+// later.
 func (a *app) noteUnknownInRules(ctx context.Context, admin *client.Admin, changed []client.ACL, names ...typedName) {
 	names = slices.DeleteFunc(names, func(n typedName) bool {
 		return n.name == "" || n.name == "*" || n == typedName{userKind, access.Anonymous}
