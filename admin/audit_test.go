@@ -106,7 +106,7 @@ func TestLoweredRetentionIsAuditedOnALaggingNode(t *testing.T) {
 }
 
 func TestDestructiveQueueChangesAreAuditedWithoutSecurity(t *testing.T) {
-	withQueues(t, func(t *testing.T, f *queueFixture) {
+	withQueues(t, func(t *testing.T, f *queueFixture) { //nolint:thelper // The function is the test itself.
 		a, ctx := f.recordAudit(t), t.Context()
 		a.requireNone(f.create("q", nil, "jobs"))
 		a.requireNone(f.alter(&streamhousev1.AlterQueueRequest{RemoveTopics: []string{"letters"}}))
