@@ -77,7 +77,9 @@ func (a *app) withNameHints(ctx context.Context, admin *client.Admin, err error)
 	// A queue reports a missing dead-letter topic as an invalid config.
 	invalidForQueue := a.command.Parent().Name() == queueKind.noun && errors.Is(err, client.ErrInvalidField)
 	suspects := slices.DeleteFunc(typedNames(a.command, a.args), func(n typedName) bool {
-		return !errors.Is(err, n.kind.notFound) && (!invalidForQueue || n.kind != topicKind)
+		suspected := errors.Is(err, n.kind.notFound) ||
+			n.kind == topicKind && invalidForQueue || n.kind == groupKind && errors.Is(err, client.ErrNothingToUndo)
+		return !suspected
 	})
 	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
 		for _, n := range suspects {

@@ -70,7 +70,8 @@ func TestErrorsSuggestTopicsGroupsAndQueues(t *testing.T) {
 		"queue create q --topic invoces":               topic, "queue alter mailer --add-topic invoces": topic,
 		"queue create q --topic invoices,invoces": `did you mean invoices instead of "invoces"?`,
 
-		"group describe payrol": group, "group delete payrol": group,
+		"group describe payrol": group, "group delete payrol": group, "group undo payrol": group,
+		"group reset audit --from-group payrol": `did you mean payroll instead of "payrol"?`,
 
 		"queue describe mailr": queue, "queue delete mailr": queue, "queue alter mailr --lock 1m": queue, "queue redrive mailr": queue,
 		"queue reset mailr --to end": queue, "queue unsettled mailr": queue, "queue receive mailr": queue,
