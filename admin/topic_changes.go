@@ -356,7 +356,8 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 	return r.commit(ctx)
 }
 
-// deleteCommand returns the command that moves a topic to the trash, or deletes it permanently if there is no undelete window.
+// deleteCommand returns the command that moves a topic to the trash, or deletes it permanently if there is no undelete
+// window.
 func (r *topicRequest) deleteCommand(ctx context.Context, t *fsm.Topic) *metav1.DeleteTopic {
 	c := t.DeleteCommand(r.nowMs())
 	if window := r.a.undeleteWindow(r.a.meta.View()); window > 0 {

@@ -20,7 +20,8 @@ import (
 const (
 	// maxListedTrash limits a listing of the trash, so that the response stays small.
 	maxListedTrash = 10_000
-	// minIDDigits is the shortest prefix of a UUID that selects a topic, and shortIDBytes the part of it that messages show.
+	// minIDDigits is the shortest prefix of a UUID that selects a topic, and shortIDBytes the part of it that messages
+	// show.
 	minIDDigits  = 4
 	shortIDBytes = 4
 	// maxNamedInError limits the topics or groups that an error lists.
@@ -50,7 +51,8 @@ func (a *Topics) ListDeletedTopics(
 	}, nil
 }
 
-// trashedTopics returns the trashed topics that had a name, or all of them if it is empty. The latest deletion comes first.
+// trashedTopics returns the trashed topics that had a name, or all of them if it is empty. The latest deletion comes
+// first.
 func trashedTopics(view *fsm.View, name string) []*fsm.Topic {
 	topics := slices.DeleteFunc(slices.Collect(view.Trash()), func(t *fsm.Topic) bool { return name != "" && t.Name != name })
 	slices.SortFunc(topics, func(x, y *fsm.Topic) int {
@@ -59,7 +61,8 @@ func trashedTopics(view *fsm.View, name string) []*fsm.Topic {
 	return topics
 }
 
-// describeTrashed adds the sizes to trashed topics. It queries the leaders, because the uploads continue after a deletion.
+// describeTrashed adds the sizes to trashed topics. It queries the leaders, because the uploads continue after a
+// deletion.
 func (a *Topics) describeTrashed(ctx context.Context, topics []*fsm.Topic) []*streamhousev1.DeletedTopic {
 	view, queries := a.meta.View(), make(locate.UsageQueries)
 	for _, t := range topics {
@@ -89,8 +92,8 @@ func (a *Topics) describeTrashed(ctx context.Context, topics []*fsm.Topic) []*st
 	return out
 }
 
-// DeleteTopicPermanently deletes a live topic without an undelete window, or ends the window of a trashed one. The permission to
-// delete the topic is not enough, because the window protects against the holders of that permission.
+// DeleteTopicPermanently deletes a live topic without an undelete window, or ends the window of a trashed one. The
+// permission to delete the topic is not enough, because the window protects against the holders of that permission.
 func (a *Topics) DeleteTopicPermanently(
 	ctx context.Context, r *streamhousev1.DeleteTopicPermanentlyRequest,
 ) (*streamhousev1.DeleteTopicPermanentlyResponse, error) {

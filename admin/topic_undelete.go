@@ -21,11 +21,13 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// moveRecheckDelay is how long a restore waits before it checks again whether the topic's partitions have finished moving.
+// moveRecheckDelay is how long a restore waits before it checks again whether the topic's partitions have finished
+// moving.
 const moveRecheckDelay = 100 * time.Millisecond
 
-// UndeleteTopic restores a topic from the trash. It takes two steps: the shards forget the topic's producers, and one metadata
-// command then returns its name. The first step changes nothing that a client can observe, so a failed request can be repeated.
+// UndeleteTopic restores a topic from the trash. It takes two steps: the shards forget the topic's producers, and one
+// metadata command then returns its name. The first step changes nothing that a client can observe, so a failed request
+// can be repeated.
 func (a *Topics) UndeleteTopic(ctx context.Context, r *streamhousev1.UndeleteTopicRequest) (*streamhousev1.UndeleteTopicResponse, error) {
 	view, err := a.viewForTrashChange(ctx, r.GetName())
 	if err != nil {
@@ -89,9 +91,9 @@ func (a *Topics) planRestore(ctx context.Context, view *fsm.View, r *streamhouse
 
 // forgetProducers has the shards forget the producers of a trashed topic, and returns the terms that its restore needs.
 //
-// A move copies the producers of a partition at some point while it is open, and could bring back those that the source has
-// forgotten since. A partition therefore counts as done only if it has not moved, and is not moving, in a view from after its
-// shard responded. Any later move copies the new state.
+// A move copies the producers of a partition at some point while it is open, and could bring back those that the source
+// has forgotten since. A partition therefore counts as done only if it has not moved, and is not moving, in a view from
+// after its shard responded. Any later move copies the new state.
 func (a *Topics) forgetProducers(ctx context.Context, plan *restorePlan) (map[uint32]uint64, error) {
 	ctx, cancel := withHalfTheTime(ctx)
 	defer cancel()
@@ -144,7 +146,8 @@ func (a *Topics) forgetOnShards(ctx context.Context, shards []uint32, ids map[ui
 	for _, number := range shards {
 		eg.Go(func() error {
 			// The call counts as a read, because a lost response must not suggest that the topic may have been restored.
-			return a.router.OnLeader(ctx, routing.Call{Shard: number, Idempotent: true, Read: true}, func(ctx context.Context, t routing.Target) error {
+			call := routing.Call{Shard: number, Idempotent: true, Read: true}
+			return a.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) error {
 				term, err := t.ForgetProducers(ctx, ids[number])
 				mu.Lock()
 				defer mu.Unlock()

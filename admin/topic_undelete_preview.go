@@ -20,7 +20,8 @@ import (
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
-// describeRestore returns what a restore changes. It rejects a replacement while consumer groups have members on the name.
+// describeRestore returns what a restore changes. It rejects a replacement while consumer groups have members on the
+// name.
 func (a *Topics) describeRestore(ctx context.Context, plan *restorePlan) (*streamhousev1.UndeleteTopicResponse, error) {
 	ctx, cancel := withHalfTheTime(ctx)
 	defer cancel()
@@ -51,8 +52,8 @@ func (a *Topics) describeRestore(ctx context.Context, plan *restorePlan) (*strea
 	return res, nil
 }
 
-// findTopicGroups queries all coordinators, and returns the first error together with what the others have found. Only a
-// replacement depends on the result, so any other restore waits briefly.
+// findTopicGroups queries all coordinators, and returns the first error together with what the others have found. Only
+// a replacement depends on the result, so any other restore waits briefly.
 func (a *Topics) findTopicGroups(ctx context.Context, plan *restorePlan) (all group.TopicGroups, err error) {
 	if plan.successor == nil {
 		var cancel context.CancelFunc
@@ -66,7 +67,8 @@ func (a *Topics) findTopicGroups(ctx context.Context, plan *restorePlan) (all gr
 	eg.SetLimit(statusConcurrency)
 	for _, number := range slots.Shards(plan.view) {
 		eg.Go(func() error {
-			return a.router.OnLeader(ctx, routing.Call{Shard: number, Idempotent: true, Read: true}, func(ctx context.Context, t routing.Target) error {
+			call := routing.Call{Shard: number, Idempotent: true, Read: true}
+			return a.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) error {
 				found, err := t.FindTopicGroups(ctx, plan.restored.Name, plan.trashed.PartitionIDs)
 				mu.Lock()
 				defer mu.Unlock()
@@ -96,7 +98,9 @@ func (a *Topics) groupsHaveMembers(ctx context.Context, topic string, names []st
 
 func (a *Topics) describeSuccessor(ctx context.Context, plan *restorePlan) *streamhousev1.ReplacedTopic {
 	t := plan.successor
-	out := &streamhousev1.ReplacedTopic{Uuid: t.UUID[:], Partitions: int32(t.NumPartitions()), ExpiresMs: plan.command.GetReplace().GetExpiresMs()}
+	out := &streamhousev1.ReplacedTopic{
+		Uuid: t.UUID[:], Partitions: int32(t.NumPartitions()), ExpiresMs: plan.command.GetReplace().GetExpiresMs(),
+	}
 	usage := a.locator.QueryUsage(ctx, a.locator.UsageQueriesFor(t.PartitionIDs))
 	ends, responses, offsets := usage.ByPartition(), usage.Responses(), int64(0)
 	for p := range locate.PartitionsOf(plan.view, t.PartitionIDs) {
@@ -109,8 +113,8 @@ func (a *Topics) describeSuccessor(ctx context.Context, plan *restorePlan) *stre
 	return out
 }
 
-// missingSubjects returns the subjects without which a renamed topic would reject writes. The subjects of the other strategies
-// depend on the records.
+// missingSubjects returns the subjects without which a renamed topic would reject writes. The subjects of the other
+// strategies depend on the records.
 func missingSubjects(plan *restorePlan) (missing []string) {
 	v, validates := plan.restored.SchemaValidation()
 	if !validates || plan.restored.Name == plan.trashed.Name {

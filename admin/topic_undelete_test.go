@@ -21,7 +21,8 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// newTrashFixture returns a fixture whose topic t is in the trash. It has three records of producer 7 in each of two shards.
+// newTrashFixture returns a fixture whose topic t is in the trash. It has three records of producer 7 in each of two
+// shards.
 func newTrashFixture(t *testing.T) (*fixture, *fsm.Topic) {
 	t.Helper()
 	f := newFixture(t)
@@ -105,7 +106,8 @@ func TestReplacementWaitsForTheMembersToStop(t *testing.T) {
 	f, topic := newTrashFixture(t)
 	successor := f.createT(t, 1)
 	f.Store(t, successor.PartitionIDs[0], "x", "y")
-	_, err := f.broker.Heartbeat(t.Context(), &broker.Heartbeat{Group: "g", Member: group.Spec{MemberID: "m", Topics: []string{"t"}}, Sequence: 1})
+	member := group.Spec{MemberID: "m", Topics: []string{"t"}}
+	_, err := f.broker.Heartbeat(t.Context(), &broker.Heartbeat{Group: "g", Member: member, Sequence: 1})
 	require.NoError(t, err)
 	r := &streamhousev1.UndeleteTopicRequest{Name: "t", Replace: true}
 	_, err = f.UndeleteTopic(t.Context(), r)
@@ -154,7 +156,8 @@ func TestRestoreNamesWhatItWaitsFor(t *testing.T) {
 	})
 }
 
-// Neither the source of a move, which has already sent the producers, nor a destination that has yet to adopt them can forget them.
+// Neither the source of a move, which has already sent the producers, nor a destination that has yet to adopt them can
+// forget them.
 func TestRestoreForgetsProducersThatHaveMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, topic := newTrashFixture(t)

@@ -167,6 +167,19 @@ func TestRecreatedTopic(t *testing.T) {
 	require.EqualValues(t, 9, f.cluster.Offset("g", "t", 0))
 }
 
+// A restored topic has lower partition IDs than the one that it replaces, as the topic of a lagging node would.
+func TestConsumerFollowsARestoreThatReplacesItsTopic(t *testing.T) {
+	f := newFixture(t, 1)
+	f.cluster.SetUndeleteWindow(time.Hour)
+	f.fill(t, 1, 5)
+	r := f.consumer(t, client.ConsumerConfig{Partitions: []client.TopicPartition{t0}})
+	poll(t, r, 5)
+	f.recreateTopic(t, r)
+	_, err := client.NewAdmin(f.Client).UndeleteTopic(t.Context(), "t", client.UndeleteOptions{Replace: true})
+	require.NoError(t, err)
+	require.Equal(t, numbers(5), values(poll(t, r, 5, client.ErrTopicNotFound)))
+}
+
 // A group member gets the partitions of a recreated topic through a rebalance.
 func TestRecreatedTopicInGroup(t *testing.T) {
 	f := newFixture(t, 1)

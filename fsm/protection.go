@@ -17,8 +17,8 @@ import (
 // defaultDeleteRetentionMs is the default of delete.retention.ms: one day.
 const defaultDeleteRetentionMs = 24 * 60 * 60 * 1000
 
-// Protected reports whether deletion protection is in effect for a topic. A mirror's copy has the configs of its source,
-// but must follow the source's trims and changes, so its protection starts with its promotion.
+// Protected reports whether deletion protection is in effect for a topic. A mirror's copy has the configs of its
+// source, but must follow the source's trims and changes, so its protection starts with its promotion.
 func (v *View) Protected(t *Topic) bool {
 	return v.featureLevel >= FeatureLevelUndelete && t.Config[ConfigDeletionProtection] == "true" && !t.Mirrored()
 }
@@ -77,8 +77,8 @@ func (v *View) checkUnprotected(t *Topic, consequence string) *Rejection {
 		t.Name, consequence, t.Name, ConfigDeletionProtection)
 }
 
-// WithConfigsOf returns a copy of the topic with the configs and the compaction hold that a command would leave. It does
-// not validate the command.
+// WithConfigsOf returns a copy of the topic with the configs and the compaction hold that a command would leave. It
+// does not validate the command.
 func (t *Topic) WithConfigsOf(c *metav1.AlterTopic) *Topic {
 	next := *t
 	next.Config = make(map[string]string)

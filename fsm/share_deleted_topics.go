@@ -26,8 +26,9 @@ func (m *mutation) discardShareStarts(t *Topic) {
 	}
 }
 
-// resubscribeAll resumes the suspended subscriptions to a restored topic. The shards have dropped the states of its records, so
-// a new generation starts at the settled offsets that were last saved. A record can be delivered again, but none is skipped.
+// resubscribeAll resumes the suspended subscriptions to a restored topic. The shards have dropped the states of its
+// records, so a new generation starts at the settled offsets that were last saved. A record can be delivered again, but
+// none is skipped.
 func (m *mutation) resubscribeAll(t *Topic) {
 	key := t.key()
 	for known := range m.SuspendedShareGroups(t) {
@@ -45,7 +46,8 @@ func (m *mutation) resubscribeAll(t *Topic) {
 	}
 }
 
-// SuspendedShareGroups iterates over the share groups that consume a trashed topic again once it is restored, sorted by name.
+// SuspendedShareGroups iterates over the share groups that consume a trashed topic again once it is restored, sorted by
+// name.
 func (v *View) SuspendedShareGroups(t *Topic) iter.Seq[*ShareGroup] {
 	return func(yield func(*ShareGroup) bool) {
 		for _, g := range v.shareGroups.All() {
@@ -56,7 +58,8 @@ func (v *View) SuspendedShareGroups(t *Topic) iter.Seq[*ShareGroup] {
 	}
 }
 
-// suspendedGeneration returns the generation in which the group had added a trashed topic, or 0 if it did not consume it.
+// suspendedGeneration returns the generation in which the group had added a trashed topic, or 0 if it did not consume
+// it.
 func (g *ShareGroup) suspendedGeneration(t *Topic) uint64 {
 	generation, _ := g.trashed.Get(string(t.key()))
 	return generation

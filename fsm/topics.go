@@ -210,8 +210,8 @@ func (m *mutation) releaseName(t *Topic, nowMs int64) {
 	m.topics = m.topics.Delete(t.Name)
 }
 
-// removeTopic permanently deletes a live or a trashed topic. It returns the tombstone, which remains until every shard has purged
-// the topic. All shards take part, because any of them may hold committed offsets for it.
+// removeTopic permanently deletes a live or a trashed topic. It returns the tombstone, which remains until every shard
+// has purged the topic. All shards take part, because any of them may hold committed offsets for it.
 func (m *mutation) removeTopic(t *Topic, nowMs int64) *DeletedTopic {
 	unreadableMs := nowMs
 	if t.Trashed() {

@@ -8,9 +8,9 @@ import (
 	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
-// A topic that is deleted with an undelete window loses its name, and keeps its partitions. It is then in the trash. Nothing
-// is copied or released, and the shards keep its pending batches, committed offsets and transactions, because those are keyed
-// by partition id. The topic leaves the trash when it is restored, or when it is deleted permanently.
+// A topic that is deleted with an undelete window loses its name, and keeps its partitions. It is then in the trash.
+// Nothing is copied or released, and the shards keep its pending batches, committed offsets and transactions, because
+// those are keyed by partition id. The topic leaves the trash when it is restored, or when it is deleted permanently.
 //
 // A View therefore has two sets of topics. Whatever serves a request uses the live ones: Topic, Topics, TopicByUUID,
 // OpenPartition and PartitionName. Whatever keeps data uses the stored ones, which include the trash: StoredTopic,
@@ -57,8 +57,9 @@ func (t *Topic) DeleteCommand(nowMs int64) *metav1.DeleteTopic {
 	return &metav1.DeleteTopic{Name: t.Name, Uuid: t.UUID[:], RestoreId: t.RestoreID, TimeMs: nowMs}
 }
 
-// trash indexes the trashed topics in the order of their eviction: the smallest first, and among equal ones the oldest. Programs
-// that create and delete topics all day then evict only each other's topics. A copy is independent of the original.
+// trash indexes the trashed topics in the order of their eviction: the smallest first, and among equal ones the oldest.
+// Programs that create and delete topics all day then evict only each other's topics. A copy is independent of the
+// original.
 type trash struct {
 	topics     persistent.SortedMap[string, *Topic]
 	partitions int
@@ -104,7 +105,8 @@ func (m *mutation) trashTopic(known *Topic, c *metav1.DeleteTopic) {
 	m.releaseName(known, c.GetTimeMs())
 	t := *known
 	t.Mirror = nil // The mirror may be deleted in the meantime, so a promoted topic becomes an ordinary one.
-	t.Deletion = &Deletion{DeletedMs: c.GetTimeMs(), ExpiresMs: c.GetExpiresMs(), DeletedBy: c.GetDeletedBy(), segmentBytes: m.SegmentBytes(known)}
+	t.Deletion = &Deletion{DeletedMs: c.GetTimeMs(), ExpiresMs: c.GetExpiresMs(), DeletedBy: c.GetDeletedBy()}
+	t.Deletion.segmentBytes = m.SegmentBytes(known)
 	m.topicsByUUID = m.topicsByUUID.Set(string(t.key()), &t)
 	m.trash.add(&t)
 }
@@ -119,7 +121,8 @@ func (m *mutation) evictTrash(limit int, nowMs int64) {
 	}
 }
 
-// EvictedSince returns the tombstones of the topics that were in the trash of an earlier view, and have been evicted since.
+// EvictedSince returns the tombstones of the topics that were in the trash of an earlier view, and have been evicted
+// since.
 func (v *View) EvictedSince(before *View) (evicted []*DeletedTopic) {
 	if v.trash.topics == before.trash.topics {
 		return nil

@@ -288,8 +288,8 @@ func drawTrashCommand(t *rapid.T, v *View) *metav1.Command {
 	return undeleteCommand(v, topic, fmt.Sprint("t", rapid.IntRange(0, 1).Draw(t, "name")))
 }
 
-// Among random deletions, restores, moves and retirements, the leader epochs and the incarnations of a name never decrease, and a
-// replica that has restored a snapshot stays identical.
+// Among random deletions, restores, moves and retirements, the leader epochs and the incarnations of a name never
+// decrease, and a replica that has restored a snapshot stays identical.
 func TestTrashProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		start := func() *State { return newMachine(t, initCluster(3), setLevel(FeatureLevelUndelete)).state }

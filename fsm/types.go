@@ -75,8 +75,8 @@ type Topic struct {
 	Mirror *metav1.TopicMirror
 	// Deletion is set while the topic is in the trash. Name is then its former name.
 	Deletion *Deletion
-	// RestoreID identifies the topic's last restore from the trash, and is 0 if there was none. A deletion and a restore name the
-	// value that their proposer saw, so that a late retry changes nothing.
+	// RestoreID identifies the topic's last restore from the trash, and is 0 if there was none. A deletion and a restore
+	// name the value that their proposer saw, so that a late retry changes nothing.
 	RestoreID uint64
 }
 
@@ -133,7 +133,8 @@ func (p *Partition) FindSegment(offset int64) (*Segment, bool) {
 	return &p.Segments[i], true
 }
 
-// DeletedTopic is the tombstone of a topic that was deleted permanently. It remains until all shards have purged the topic.
+// DeletedTopic is the tombstone of a topic that was deleted permanently. It remains until all shards have purged the
+// topic.
 type DeletedTopic struct {
 	UUID         [16]byte
 	Name         string

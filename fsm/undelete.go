@@ -22,7 +22,8 @@ func (v *View) CheckUndeleteLevel() error {
 	return nil
 }
 
-// PlanUndelete returns the topic as the command would restore it, or the *Rejection of the command. It ignores the terms.
+// PlanUndelete returns the topic as the command would restore it, or the *Rejection of the command. It ignores the
+// terms.
 func (v *View) PlanUndelete(c *metav1.UndeleteTopic) (*Topic, error) {
 	t, r := v.planUndelete(c)
 	return t, r.orNil()
@@ -57,8 +58,8 @@ func (v *View) planUndelete(c *metav1.UndeleteTopic) (*Topic, *Rejection) {
 	return &t, nil
 }
 
-// checkReplaceable verifies that a restore may take the name of a live topic. The repair of one mistake must not cause a
-// second one, so that topic has to be the one that the operator has seen, and must remain restorable.
+// checkReplaceable verifies that a restore may take the name of a live topic. The repair of one mistake must not cause
+// a second one, so that topic has to be the one that the operator has seen, and must remain restorable.
 func (v *View) checkReplaceable(successor *Topic, c *metav1.DeleteTopic) *Rejection {
 	if string(c.GetUuid()) != string(successor.key()) {
 		return reject(reason.TopicExists,
@@ -73,8 +74,8 @@ func (v *View) checkReplaceable(successor *Topic, c *metav1.DeleteTopic) *Reject
 	return v.checkDeletion(successor, c)
 }
 
-// undeleteTopic returns a trashed topic to service. Its UUID and its partition ids stay, so the records, the committed offsets
-// and the transactions need no change.
+// undeleteTopic returns a trashed topic to service. Its UUID and its partition ids stay, so the records, the committed
+// offsets and the transactions need no change.
 func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 	t, r := m.planUndelete(c)
 	if r != nil {
@@ -102,8 +103,9 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 	return nil
 }
 
-// raiseEpochs returns the partitions of a restored topic to the counts of their shards, and lifts their leader epochs above
-// any that the name has had. The last topic of that name may have been in other shards, so this works like a move from there.
+// raiseEpochs returns the partitions of a restored topic to the counts of their shards, and lifts their leader epochs
+// above any that the name has had. The last topic of that name may have been in other shards, so this works like a move
+// from there.
 func (m *mutation) raiseEpochs(t *Topic, terms map[uint32]uint64) *Rejection {
 	for _, number := range m.RestoreShards(t) {
 		if _, ok := terms[number]; !ok {
@@ -128,8 +130,8 @@ func (m *mutation) raiseEpochs(t *Topic, terms map[uint32]uint64) *Rejection {
 	return nil
 }
 
-// RestoreShards returns the shards whose terms UndeleteTopic needs for a result of PlanUndelete, in ascending order. They hold
-// its partitions, or have held those of the last topic with its name.
+// RestoreShards returns the shards whose terms UndeleteTopic needs for a result of PlanUndelete, in ascending order.
+// They hold its partitions, or have held those of the last topic with its name.
 func (v *View) RestoreShards(t *Topic) []uint32 {
 	needed := make(map[uint32]bool)
 	for p := range v.PartitionsOf(t) {

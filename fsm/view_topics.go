@@ -7,8 +7,9 @@ import (
 	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
-// topicKey is the UUID of a topic, as a partition refers to it. It is a type of its own, so that a lookup that omits the trash,
-// such as TopicByUUID, does not compile with it. The only way from a partition to its topic is TopicOf, which cannot fail.
+// topicKey is the UUID of a topic, as a partition refers to it. It is a type of its own, so that a lookup that omits
+// the trash, such as TopicByUUID, does not compile with it. The only way from a partition to its topic is TopicOf,
+// which cannot fail.
 type topicKey string
 
 func (t *Topic) key() topicKey { return topicKey(t.UUID[:]) }
@@ -27,8 +28,9 @@ func (v *View) TopicByUUID(uuid [16]byte) (*Topic, bool) {
 // StoredTopic returns a topic that is live or in the trash.
 func (v *View) StoredTopic(uuid [16]byte) (*Topic, bool) { return v.topicsByUUID.Get(string(uuid[:])) }
 
-// TopicOf returns the topic of a partition, which may be in the trash. If the partition comes from another view, and this one
-// does not have its topic, the result stands in for it: it has the UUID and nothing else, and counts as trashed.
+// TopicOf returns the topic of a partition, which may be in the trash. If the partition comes from another view, and
+// this one does not have its topic, the result stands in for it: it has the UUID and nothing else, and counts as
+// trashed.
 func (v *View) TopicOf(p *Partition) *Topic {
 	if t, ok := v.topicsByUUID.Get(string(p.topic)); ok {
 		return t
@@ -60,8 +62,8 @@ func (v *View) NumTopics() int { return v.topics.Len() }
 // NumPartitions returns the number of partitions in the live topics.
 func (v *View) NumPartitions() int { return v.partitions.Len() - v.trash.partitions }
 
-// Partition returns a partition by its id, even if its topic is in the trash. It returns false if the id is unknown or the
-// topic was deleted permanently.
+// Partition returns a partition by its id, even if its topic is in the trash. It returns false if the id is unknown or
+// the topic was deleted permanently.
 func (v *View) Partition(id uint64) (*Partition, bool) { return v.partitions.Get(id) }
 
 // OpenPartition is like Partition, but omits the trash.
@@ -72,7 +74,8 @@ func (v *View) OpenPartition(id uint64) (*Partition, bool) {
 	return nil, false
 }
 
-// InTrash reports whether a partition of this view belongs to a trashed topic. It costs nothing while the trash is empty.
+// InTrash reports whether a partition of this view belongs to a trashed topic. It costs nothing while the trash is
+// empty.
 func (v *View) InTrash(p *Partition) bool { return v.trash.partitions > 0 && v.TopicOf(p).Trashed() }
 
 // PartitionsOf iterates over the partitions of a topic that the view has, in order of their numbers.
@@ -94,8 +97,8 @@ func (v *View) SegmentBytes(t *Topic) (bytes int64) {
 	return bytes
 }
 
-// PartitionDeleted reports whether a partition id belonged to a topic that was deleted permanently. It returns false for an id
-// that this view has not allocated yet.
+// PartitionDeleted reports whether a partition id belonged to a topic that was deleted permanently. It returns false
+// for an id that this view has not allocated yet.
 func (v *View) PartitionDeleted(id uint64) bool {
 	_, ok := v.Partition(id)
 	return !ok && id < v.nextPartition

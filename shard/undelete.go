@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// ForgetProducers prepares trashed partitions for their restore, and returns the Raft term. It skips the other partitions, so
-// that a late request cannot affect a topic that is already restored.
+// ForgetProducers prepares trashed partitions for their restore, and returns the Raft term. It skips the other
+// partitions, so that a late request cannot affect a topic that is already restored.
 //
-// A producer knows a partition by its topic's name. Since the deletion, it may have advanced its sequence in a successor of
-// that name, or restarted it at 0. The state from before the deletion would then reject its next batch, or mistake it for a
-// duplicate and acknowledge it without storing it.
+// A producer knows a partition by its topic's name. Since the deletion, it may have advanced its sequence in a
+// successor of that name, or restarted it at 0. The state from before the deletion would then reject its next batch, or
+// mistake it for a duplicate and acknowledge it without storing it.
 func (s *Shard) ForgetProducers(ctx context.Context, partitionIDs []uint64) (term uint64, err error) {
 	if err := s.checkLeader(); err != nil {
 		return 0, err
@@ -35,8 +35,8 @@ func (s *Shard) ForgetProducers(ctx context.Context, partitionIDs []uint64) (ter
 	return term, nil
 }
 
-// applyForgetLocked keeps two kinds of producer. One with an open transaction cannot have restarted its sequence. A write with
-// an idempotency key has only one batch, so its retry is a true duplicate.
+// applyForgetLocked keeps two kinds of producer. One with an open transaction cannot have restarted its sequence. A
+// write with an idempotency key has only one batch, so its retry is a true duplicate.
 func (f *replicaFSM) applyForgetLocked(body []byte) error {
 	ids, err := decodeDrop(body)
 	if err != nil {

@@ -27,8 +27,8 @@ const (
 	withholdRecords             // as Kafka does
 )
 
-// account is the last step of every read. It checks the permissions and the topic again, because the read may have waited,
-// charges the quota, and counts the bytes for the balancer. It returns false if the rule withholds all records.
+// account is the last step of every read. It checks the permissions and the topic again, because the read may have
+// waited, charges the quota, and counts the bytes for the balancer. It returns false if the rule withholds all records.
 //
 // The number of records is known only once the front end has decoded or filtered the batches, so the front end calls
 // Config.CountRecords itself.
@@ -56,8 +56,8 @@ func (rd *Reader) account(ctx context.Context, rule quotaRule, group string, s s
 	return true
 }
 
-// checkOpen returns an error if the topic of a read has been deleted since the read found it. The shards still have the records
-// of a trashed topic. A restore under another name ends the read too, because that name has other ACLs.
+// checkOpen returns an error if the topic of a read has been deleted since the read found it. The shards still have the
+// records of a trashed topic. A restore under another name ends the read too, because that name has other ACLs.
 func checkOpen(view *fsm.View, ref locate.PartitionRef) error {
 	if t := view.TopicOf(ref.Partition); t.Trashed() || t.Name != ref.Topic.Name {
 		return locate.TopicNotFound(ref.Topic.Name)

@@ -222,7 +222,8 @@ func (rd *Reader) awaitRecord(ctx context.Context, local routing.Replica, p *fsm
 	}
 }
 
-// stopsWaiting reports whether a long poll should end early, because this node is shutting down or no record can arrive.
+// stopsWaiting reports whether a long poll should end early, because this node is shutting down or no record can
+// arrive.
 func (rd *Reader) stopsWaiting(p *fsm.Partition) bool {
 	return rd.polls.Ended() || rd.meta.View().PartitionClosed(p.ID)
 }

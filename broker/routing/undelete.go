@@ -26,7 +26,8 @@ func (s *service) ForgetProducers(ctx context.Context, req *nodev1.ForgetProduce
 	return &nodev1.ForgetProducersResponse{Term: term}, err
 }
 
-// FindTopicGroups returns the shard's groups with offsets in the given partitions, and those with members on a topic name.
+// FindTopicGroups returns the shard's groups with offsets in the given partitions, and those with members on a topic
+// name.
 func (t Target) FindTopicGroups(ctx context.Context, topic string, partitionIDs []uint64) (group.TopicGroups, error) {
 	req := &nodev1.FindTopicGroupsRequest{Shard: t.Shard, Topic: topic, PartitionIds: partitionIDs}
 	res, err := send(ctx, t, req, nodev1.NodeServiceClient.FindTopicGroups, (*service).FindTopicGroups)

@@ -199,7 +199,8 @@ func (c *Cluster) restoreLocked(t *trashedTopic, name string, set map[string]str
 	maps.Copy(config, set)
 	t.info = proto.CloneOf(t.info) // Earlier responses still refer to it.
 	t.info.Name, t.info.Config, t.expires = name, config, time.Time{}
-	c.topics[name] = t.topic
+	c.partitionsCreated++
+	t.info.Incarnation, c.topics[name] = c.partitionsCreated, t.topic
 	for key, offset := range t.offsets {
 		key.topic = name
 		c.offsets[key] = offset

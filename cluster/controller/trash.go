@@ -16,8 +16,8 @@ import (
 // topicTimes corrects times that belong to topics, by their UUIDs.
 type topicTimes = storedtime.Corrector[[16]byte]
 
-// expiredTopics returns the trashed topics whose undelete window has ended. A deletion through a node whose clock was ahead
-// would otherwise keep its records past their deadline.
+// expiredTopics returns the trashed topics whose undelete window has ended. A deletion through a node whose clock was
+// ahead would otherwise keep its records past their deadline.
 func expiredTopics(view *fsm.View, deletions *topicTimes, nowMs int64) (expired []*fsm.Topic) {
 	for t := range view.Trash() {
 		if deletions.Correct(t.UUID, t.Deletion.DeletedMs)+t.Deletion.WindowMs() <= nowMs {
@@ -27,7 +27,8 @@ func expiredTopics(view *fsm.View, deletions *topicTimes, nowMs int64) (expired 
 	return expired
 }
 
-// expireTopics deletes trashed topics permanently. The command of a topic that has been restored in the meantime is rejected.
+// expireTopics deletes trashed topics permanently. The command of a topic that has been restored in the meantime is
+// rejected.
 func (c *Controller) expireTopics(ctx context.Context, view *fsm.View, topics []*fsm.Topic, nowMs int64) {
 	commands := make([]*metav1.Command, len(topics))
 	for i, t := range topics {
@@ -47,7 +48,8 @@ func (c *Controller) expireTopics(ctx context.Context, view *fsm.View, topics []
 	}
 }
 
-// ExpiredOffsets estimates how many offsets retention would delete from a topic now. It reads no page, and ignores the queues.
+// ExpiredOffsets estimates how many offsets retention would delete from a topic now. It reads no page, and ignores the
+// queues.
 func ExpiredOffsets(view *fsm.View, t *fsm.Topic, now time.Time) (offsets int64) {
 	config := t.EffectiveConfig()
 	for p := range view.PartitionsOf(t) {

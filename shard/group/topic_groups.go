@@ -11,11 +11,13 @@ import (
 
 // TopicGroups names the consumer groups that use a topic.
 type TopicGroups struct {
-	// WithOffsets have committed an offset in one of its partitions. WithMembers have a member that subscribes to its name.
+	// WithOffsets have committed an offset in one of its partitions. WithMembers have a member that subscribes to its
+	// name.
 	WithOffsets, WithMembers []string
 }
 
-// FindTopicGroups returns the groups with offsets in the given partitions, and those with members on the given topic name.
+// FindTopicGroups returns the groups with offsets in the given partitions, and those with members on the given topic
+// name.
 func (c *Coordinator) FindTopicGroups(ctx context.Context, topic string, partitionIDs []uint64) (found TopicGroups, err error) {
 	if err := slots.AwaitSettled(ctx, c.slotTable); err != nil {
 		return found, err

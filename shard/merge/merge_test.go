@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -114,7 +113,7 @@ func TestOneDeletedRecordIsPurgedByTheDeadline(t *testing.T) {
 		"inside a batch": func(f *fixture, id uint64) { f.trim(id, 1) },
 		"whole segment":  func(f *fixture, id uint64) { f.trim(id, 2) },
 		"deleted topic": func(f *fixture, id uint64) {
-			f.propose(fsm.NewCommand(&metav1.DeleteTopic{Name: "people", Uuid: f.meta.View().TopicOf(f.partition(id)).UUID[:], TimeMs: time.Now().UnixMilli()}))
+			f.propose(fsm.NewCommand(f.meta.View().TopicOf(f.partition(id)).DeleteCommand(time.Now().UnixMilli())))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
