@@ -158,7 +158,8 @@ func (a *Topics) chooseTopic(view *fsm.View, name, id string, candidates []*fsm.
 		return nil, reason.Invalid("id", "%d topics have had the name %s; choose one with --id: %s",
 			len(matches), name, listCandidates(view, matches))
 	case len(candidates) > 0:
-		err = reason.New(reason.TopicNotFound, "no topic %q has the id %s; the choices are: %s", name, prefix, listCandidates(view, candidates))
+		err = reason.New(reason.TopicNotFound, "the id %s matches none of the choices for topic %q: %s",
+			prefix, name, listCandidates(view, candidates))
 	case window == 0:
 		err = reason.New(reason.TopicNotFound, "the trash has no topic %q; deletions through this node are permanent", name)
 	default:

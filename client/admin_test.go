@@ -21,7 +21,12 @@ func (releasedNode) AlterTopic(_ context.Context, r *streamhousev1.AlterTopicReq
 	return &streamhousev1.AlterTopicResponse{Topic: &streamhousev1.Topic{Name: r.GetName()}}, nil
 }
 
-func TestEnableCompactionFailsIfNodeIgnoresIt(t *testing.T) {
+func (releasedNode) DeleteTopic(context.Context, *streamhousev1.DeleteTopicRequest) (*streamhousev1.DeleteTopicResponse, error) {
+	return &streamhousev1.DeleteTopicResponse{}, nil
+}
+
+func newAdminOfReleasedNode(t *testing.T) *client.Admin {
+	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	server := grpc.NewServer()
@@ -31,10 +36,26 @@ func TestEnableCompactionFailsIfNodeIgnoresIt(t *testing.T) {
 	c, err := client.New(client.Config{Addrs: []string{l.Addr().String()}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return client.NewAdmin(c)
+}
 
-	admin := client.NewAdmin(c)
-	_, err = admin.AlterTopic(t.Context(), "t", client.TopicChange{Partitions: 2})
+func TestEnableCompactionFailsIfNodeIgnoresIt(t *testing.T) {
+	admin := newAdminOfReleasedNode(t)
+	_, err := admin.AlterTopic(t.Context(), "t", client.TopicChange{Partitions: 2})
 	require.NoError(t, err)
 	_, err = admin.AlterTopic(t.Context(), "t", client.TopicChange{EnableCompaction: true})
+	require.ErrorIs(t, err, client.ErrFeatureLevelTooLow)
+}
+
+func TestReleasedNodeHasNoTrash(t *testing.T) {
+	admin := newAdminOfReleasedNode(t)
+	deletion, err := admin.DeleteTopicWithExpiry(t.Context(), "t")
+	require.NoError(t, err)
+	require.Zero(t, deletion)
+	_, err = admin.ListDeletedTopics(t.Context(), "")
+	require.ErrorIs(t, err, client.ErrFeatureLevelTooLow)
+	_, err = admin.UndeleteTopic(t.Context(), "t", client.UndeleteOptions{})
+	require.ErrorIs(t, err, client.ErrFeatureLevelTooLow)
+	_, err = admin.DeleteTopicPermanently(t.Context(), "t", client.PermanentDeletionOptions{})
 	require.ErrorIs(t, err, client.ErrFeatureLevelTooLow)
 }

@@ -31,6 +31,8 @@ type trimJSON struct {
 	UnreadComplete bool         `json:"unread_complete"`
 	// topicID identifies the incarnation of the topic to which the offsets belong.
 	topicID uuid.UUID
+	// protected is true if the topic would reject the trim.
+	protected bool
 }
 
 // partitionTrimJSON moves the log start offset of a partition from From to To.
@@ -138,7 +140,7 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 	if ends, err = admin.ListOffsets(ctx, topic, client.LogEnd.With(client.ReadUncommitted), numbers...); err != nil {
 		return nil, err
 	}
-	plan := &trimJSON{Topic: topic, topicID: t.ID}
+	plan := &trimJSON{Topic: topic, topicID: t.ID, protected: t.Config[fsm.ConfigDeletionProtection] == "true"}
 	for _, number := range slices.Sorted(maps.Keys(starts)) {
 		from, to := starts[number], max(targets[number], starts[number])
 		// An offset beyond the end is more likely a mistyped time than a wish to delete everything.
@@ -206,6 +208,9 @@ func (a *app) writeTrim(format output.Format, plan *trimJSON) error {
 		a.logf("topic %s has no records before that position", plan.Topic)
 	case plan.Executed:
 		a.logf("deleted %s of topic %s", records, plan.Topic)
+	case plan.protected:
+		a.logf("nothing was changed; topic %s is protected, so unset its config %s before you add --execute",
+			plan.Topic, fsm.ConfigDeletionProtection)
 	default:
 		a.logf("nothing was changed; add --execute to delete %s of topic %s", records, plan.Topic)
 	}

@@ -165,6 +165,7 @@ func TestBadInputForTheTrash(t *testing.T) {
 		"undelete ordres":                       {code: exitFailed, stderr: "did you mean orders?"},
 		"undelete orders --as ledger --replace": {code: exitFailed, stderr: "TOPIC_PROTECTED"},
 		"delete ledger --permanent --yes":       {code: exitFailed, stderr: "TOPIC_PROTECTED"},
+		"trim ledger --before end":              {code: exitOK, stderr: "topic ledger is protected"},
 		"trim ledger --before end --execute":    {code: exitFailed, stderr: "(TOPIC_PROTECTED)\n"},
 	} {
 		r := s.topic(line)

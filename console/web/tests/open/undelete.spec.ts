@@ -18,30 +18,30 @@ const openRestore = (page: Page, name: string, uuid: string): Promise<Locator> =
   openDialog(page, `Restore ${name} (${uuid.slice(0, 8)})`);
 
 test("a deleted topic returns with its records and offsets", async ({ page }) => {
-  await createTopic("invoices", [{ value: "first" }, { value: "second" }]);
-  await api("PUT", "/groups/accounting/offsets/invoices", { offsets: [{ partition: 0, offset: "1" }] });
-  await visit(page, "topics/invoices");
+  await createTopic("vouchers", [{ value: "first" }, { value: "second" }]);
+  await api("PUT", "/groups/bookkeeping/offsets/vouchers", { offsets: [{ partition: 0, offset: "1" }] });
+  await visit(page, "topics/vouchers");
   let dialog = await openDialog(page, "Delete topic");
   await expect(dialog).toContainText("You can restore it from the deleted topics for");
-  await confirm(dialog, "invoices", "Delete topic");
+  await confirm(dialog, "vouchers", "Delete topic");
 
   await link(page, "Deleted topics").click();
-  const [uuid = ""] = await trashed("invoices");
-  await expect(page.getByRole("row", { name: /^invoices/ })).toContainText(uuid.slice(0, 8));
+  const [uuid = ""] = await trashed("vouchers");
+  await expect(page.getByRole("row", { name: /^vouchers/ })).toContainText(uuid.slice(0, 8));
   await audit(page, "the deleted topics");
-  dialog = await openRestore(page, "invoices", uuid);
+  dialog = await openRestore(page, "vouchers", uuid);
   await button(dialog, "Show the plan").click();
-  await expect(dialog).toContainText("The offsets of the group accounting return with it.");
-  expect(await trashed("invoices")).toEqual([uuid]);
+  await expect(dialog).toContainText("The offsets of the group bookkeeping return with it.");
+  expect(await trashed("vouchers")).toEqual([uuid]);
   await submit(dialog, "Restore");
 
-  await expect(title(page)).toHaveText("invoices");
+  await expect(title(page)).toHaveText("vouchers");
   await expect(page.getByRole("main")).toContainText("second");
-  expect(await cli("group", "describe", "accounting")).toMatchObject({
-    partitions: [{ topic: "invoices", committed_offset: 1 }],
+  expect(await cli("group", "describe", "bookkeeping")).toMatchObject({
+    partitions: [{ topic: "vouchers", committed_offset: 1 }],
   });
-  await api("DELETE", "/groups/accounting");
-  await api("DELETE", "/topics/invoices");
+  await api("DELETE", "/groups/bookkeeping");
+  await api("DELETE", "/topics/vouchers");
 });
 
 test("a restore replaces another topic only after its plan is confirmed", async ({ page }) => {
