@@ -15,8 +15,8 @@ const noTrash = "the node runs a version in which every deletion is permanent; u
 type TopicDeletion struct {
 	// ID identifies the deleted topic. It is [uuid.Nil] if the node runs an older version.
 	ID uuid.UUID
-	// Expires is the time until which [Admin.UndeleteTopic] can restore the topic. It is zero if the deletion is permanent:
-	// below feature level 19, with an --undelete-window of 0, and for a mirror's copy that was not promoted.
+	// Expires is the time until which [Admin.UndeleteTopic] can restore the topic. It is zero if the deletion is
+	// permanent: below feature level 19, with an --undelete-window of 0, and for a mirror's copy that was not promoted.
 	Expires time.Time
 }
 
@@ -127,8 +127,9 @@ func (a *Admin) DeleteTopicWithExpiry(ctx context.Context, name string) (TopicDe
 	return topicDeletionFrom(res.GetUuid(), res.GetExpiresMs()), err
 }
 
-// DeleteTopicPermanently deletes a live topic without an undelete window, or ends the window of a deleted one. It returns
-// the ID of that topic, or [ErrTopicNotFound] or [ErrTopicProtected]. It requires the permission to alter the cluster.
+// DeleteTopicPermanently deletes a live topic without an undelete window, or ends the window of a deleted one. It
+// returns the ID of that topic, or [ErrTopicNotFound] or [ErrTopicProtected]. It requires the permission to alter the
+// cluster.
 func (a *Admin) DeleteTopicPermanently(ctx context.Context, name string, options PermanentDeletionOptions) (uuid.UUID, error) {
 	req := &streamhousev1.DeleteTopicPermanentlyRequest{Name: name, Id: options.ID, DeletedOnly: options.DeletedOnly}
 	res, err := request(ctx, a.c, nonIdempotent, api.DeleteTopicPermanently, req)
@@ -151,8 +152,8 @@ func (a *Admin) ListDeletedTopics(ctx context.Context, name string) (Trash, erro
 // UndeleteTopic restores a topic from the trash, with its records, the offsets of its consumer groups, and its queues.
 // Retention resumes immediately, so first check [RestoredTopic.ExpiringOffsets] with DryRun.
 //
-// It returns [ErrTopicNotFound] if the trash has no such topic, and [ErrTopicExists] if the name is taken. With Replace,
-// it returns [ErrTopicProtected] if the topic that has the name is protected.
+// It returns [ErrTopicNotFound] if the trash has no such topic, and [ErrTopicExists] if the name is taken. With
+// Replace, it returns [ErrTopicProtected] if the topic that has the name is protected.
 //
 // If the outcome of a call with Replace is unknown, repeat it only with an ID. Without one, a second call would restore
 // the topic that the first has replaced.

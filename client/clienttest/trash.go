@@ -25,8 +25,8 @@ type trashedTopic struct {
 	queues           map[*queue][]*sharePartition
 }
 
-// SetUndeleteWindow sets how long the topics that are deleted from now on can be restored. The default is one hour, and 0
-// makes deletions permanent.
+// SetUndeleteWindow sets how long the topics that are deleted from now on can be restored. The default is one hour, and
+// 0 makes deletions permanent.
 func (c *Cluster) SetUndeleteWindow(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

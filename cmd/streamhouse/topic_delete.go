@@ -89,8 +89,8 @@ func (a *app) writeTopicDeletion(format output.Format, name string, d client.Top
 	return nil
 }
 
-// deleteTopicPermanently deletes the live topic of a name, or the one with an id in the trash. After a prompt, the request
-// has the full ID of the topic that the prompt described, because another one may have taken its place by then.
+// deleteTopicPermanently deletes the live topic of a name, or the one with an id in the trash. After a prompt, the
+// request has the full ID of the topic that the prompt described, because another one may have taken its place by then.
 func (a *app) deleteTopicPermanently(ctx context.Context, c *connection, name, id string, ask bool) error {
 	options := client.PermanentDeletionOptions{ID: id, DeletedOnly: id != ""}
 	return c.withDestructiveAdmin(ctx, a, func(lookupCtx context.Context, admin *client.Admin) error {

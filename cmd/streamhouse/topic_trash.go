@@ -74,7 +74,8 @@ func (a *app) listDeletedTopics(ctx context.Context, admin *client.Admin, format
 
 var topicIDPattern = regexp.MustCompile(`^[0-9a-f]{4,32}$`)
 
-// checkTopicID validates --id. It rejects an empty value, with which a script's unset variable would select another topic.
+// checkTopicID validates --id. It rejects an empty value, with which a script's unset variable would select another
+// topic.
 func checkTopicID(cmd *cobra.Command, id string) error {
 	if cmd.Flags().Changed("id") && !topicIDPattern.MatchString(hexDigits(id)) {
 		return usagef("--id %q: must be at least the first four digits of an ID from %s", id, listDeletedCommand)

@@ -93,7 +93,9 @@ func TestJSONOfTheTrash(t *testing.T) {
 // expiringNode reports that retention deletes records of a restored topic, unless the restore changes a config.
 type expiringNode struct{ *clienttest.Node }
 
-func (n expiringNode) UndeleteTopic(ctx context.Context, r *streamhousev1.UndeleteTopicRequest) (*streamhousev1.UndeleteTopicResponse, error) {
+func (n expiringNode) UndeleteTopic(
+	ctx context.Context, r *streamhousev1.UndeleteTopicRequest,
+) (*streamhousev1.UndeleteTopicResponse, error) {
 	res, err := n.Node.UndeleteTopic(ctx, r)
 	if err == nil && len(r.GetSetConfig()) == 0 {
 		res.ExpiringOffsets = 18400
