@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"regexp"
 	"time"
 
@@ -60,6 +61,9 @@ earlier change with --id.`,
 		Args: exactArgs("GROUP"),
 		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			plan, err := admin.PlanGroupUndo(ctx, args[0], id)
+			if errors.Is(err, client.ErrNothingToUndo) && id == 0 {
+				a.noteIfMissing(ctx, admin, groupKind, args[0], "does not exist")
+			}
 			if err == nil && execute {
 				plan, err = admin.UndoGroup(ctx, plan)
 			}
