@@ -23,8 +23,8 @@ func (a *Groups) PlanGroupUndo(ctx context.Context, r *streamhousev1.PlanGroupUn
 	return &streamhousev1.PlanGroupUndoResponse{Plan: a.undoPlanToProto(ctx, plan)}, nil
 }
 
-// UndoGroup atomically restores the offsets that a group had before a reset or a deletion. It needs the same permissions
-// as a commit of those offsets.
+// UndoGroup atomically restores the offsets that a group had before a reset or a deletion. It needs the same
+// permissions as a commit of those offsets.
 func (a *Groups) UndoGroup(ctx context.Context, r *streamhousev1.UndoGroupRequest) (*streamhousev1.UndoGroupResponse, error) {
 	name := r.GetGroup()
 	plan, err := a.planUndo(ctx, access.Read, name, r.GetChangeId())

@@ -66,8 +66,8 @@ type PartitionUndo struct {
 
 const undoUnimplemented = "the node runs a version that cannot undo changes to offsets; upgrade all nodes"
 
-// ResetOffsets atomically sets a group's committed offsets, and fails like [Admin.CommitOffsets]. Unlike that method, it
-// tells the cluster that an operator is moving the group, so the previous offsets are always audited, and saved for
+// ResetOffsets atomically sets a group's committed offsets, and fails like [Admin.CommitOffsets]. Unlike that method,
+// it tells the cluster that an operator is moving the group, so the previous offsets are always audited, and saved for
 // [Admin.UndoGroup].
 func (a *Admin) ResetOffsets(ctx context.Context, group string, offsets map[TopicPartition]Committed) error {
 	req := &streamhousev1.ResetOffsetsRequest{Group: group}
@@ -88,8 +88,8 @@ func (a *Admin) ResetOffsets(ctx context.Context, group string, offsets map[Topi
 	return explainUnimplemented(err, "the node runs a version that resets only one topic at a time; connect to an upgraded node")
 }
 
-// PlanGroupUndo returns the offsets that a group had before a reset or a deletion. changeID selects the change, and is 0
-// for the latest. It changes nothing, and returns [ErrNothingToUndo] if the offsets are not saved.
+// PlanGroupUndo returns the offsets that a group had before a reset or a deletion. changeID selects the change, and is
+// 0 for the latest. It changes nothing, and returns [ErrNothingToUndo] if the offsets are not saved.
 func (a *Admin) PlanGroupUndo(ctx context.Context, group string, changeID uint32) (GroupUndo, error) {
 	res, err := request(ctx, a.c, idempotent, api.PlanGroupUndo, &streamhousev1.PlanGroupUndoRequest{Group: group, ChangeId: changeID})
 	if err != nil {
@@ -98,9 +98,9 @@ func (a *Admin) PlanGroupUndo(ctx context.Context, group string, changeID uint32
 	return groupUndoFrom(group, res.GetPlan()), nil
 }
 
-// UndoGroup atomically executes a result of [Admin.PlanGroupUndo], and returns what it did. It returns [ErrGroupNotEmpty]
-// if the group has members, and [ErrStaleCommit] if another change has been saved since the plan. The undo is itself a
-// change that can be undone.
+// UndoGroup atomically executes a result of [Admin.PlanGroupUndo], and returns what it did. It returns
+// [ErrGroupNotEmpty] if the group has members, and [ErrStaleCommit] if another change has been saved since the plan.
+// The undo is itself a change that can be undone.
 func (a *Admin) UndoGroup(ctx context.Context, plan GroupUndo) (GroupUndo, error) {
 	req := &streamhousev1.UndoGroupRequest{Group: plan.Group, ChangeId: plan.ChangeID, Revision: plan.revision}
 	res, err := request(ctx, a.c, nonIdempotent, api.UndoGroup, req)

@@ -69,7 +69,8 @@ func (s *Server) planGroupUndo(ctx context.Context, in *planUndoInput) (*UndoPla
 }
 
 func (s *Server) undoGroup(ctx context.Context, in *undoGroupInput) (*UndoPlan, error) {
-	res, err := s.admin.UndoGroup(ctx, &streamhousev1.UndoGroupRequest{Group: in.Group, ChangeId: in.Body.ChangeID, Revision: in.Body.Revision})
+	req := &streamhousev1.UndoGroupRequest{Group: in.Group, ChangeId: in.Body.ChangeID, Revision: in.Body.Revision}
+	res, err := s.admin.UndoGroup(ctx, req)
 	return newUndoPlan(res.GetPlan()), err
 }
 

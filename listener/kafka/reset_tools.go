@@ -10,8 +10,8 @@ import (
 const adminClientIDPrefix = "adminclient-"
 
 // adminDetector recognizes a connection of Java's Admin, whose OffsetCommit is the same as that of a consumer without
-// membership. Kafka's tools describe a group before they reset it, which Java's consumer never does. Other libraries may
-// use one connection for both purposes, so the same request proves nothing about them.
+// membership. Kafka's tools describe a group before they reset it, which Java's consumer never does. Other libraries
+// may use one connection for both purposes, so the same request proves nothing about them.
 //
 // Only the connection's reader uses it.
 type adminDetector struct{ java, describedGroup bool }

@@ -92,7 +92,8 @@ func DecodeCommand(data []byte) (Command, error) {
 	if err := proto.Unmarshal(data, in); err != nil {
 		return Command{}, reason.Invalid("command", "failed to decode: %s", err)
 	}
-	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules(), DiscardPending: in.GetDiscardPending(), Save: saveFromProto(in.GetSave())}
+	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules(), DiscardPending: in.GetDiscardPending()}
+	c.Save = saveFromProto(in.GetSave())
 	switch cmd := in.GetCommand().(type) {
 	case *metav1.GroupCommand_Heartbeat:
 		h := cmd.Heartbeat

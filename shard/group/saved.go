@@ -9,8 +9,8 @@ import (
 // A command that carries a Save keeps the offsets that it replaces, so that an operator can undo it. The coordinator
 // decides which commands do (reset.go), and Apply only follows. The saved offsets of a group outlive the group itself.
 //
-// Each change holds only the partitions that it named. The offsets before a change are therefore its own, plus those that
-// later changes have saved for other partitions.
+// Each change holds only the partitions that it named. The offsets before a change are therefore its own, plus those
+// that later changes have saved for other partitions.
 
 const (
 	// maxSavedChanges limits the changes of one group. Beyond it, the oldest change absorbs its successor, so that
@@ -43,7 +43,8 @@ type Save struct{ TimeMs, ExpiresMs int64 }
 type Change struct {
 	ID     uint32
 	Action Action
-	// TimeMs is the time of the change's last request. It strictly increases within a group, and ExpiresMs never decreases.
+	// TimeMs is the time of the change's last request. It strictly increases within a group, and ExpiresMs never
+	// decreases.
 	TimeMs, ExpiresMs int64
 }
 

@@ -21,7 +21,8 @@ const testWindow = time.Hour
 // positions holds offsets by partition id.
 type positions map[uint64]int64
 
-// undoFixture has the partition ids 1 to 4. Every change is followed by a failover, so all state passes through a snapshot.
+// undoFixture has the partition ids 1 to 4. Every change is followed by a failover, so all state passes through a
+// snapshot.
 type undoFixture struct {
 	*kafkaFixture
 	window time.Duration
