@@ -68,7 +68,7 @@ func (b *Broker) knownIDs(list []TopicPartitions) (ids []uint64, allKnown bool, 
 // member would revoke a partition that is missing from its assignment.
 func (b *Broker) resolveAssignment(ctx context.Context, ids []uint64) ([]TopicPartitions, error) {
 	view := b.meta.View()
-	if slices.ContainsFunc(ids, func(id uint64) bool { _, known := view.Partition(id); return !known }) {
+	if slices.ContainsFunc(ids, func(id uint64) bool { _, known := view.OpenPartition(id); return !known }) {
 		if err := b.meta.Barrier(ctx); err != nil {
 			return nil, err
 		}

@@ -315,7 +315,7 @@ func (rb *rebuild) addNewTopics() {
 		t, known := rb.topics[uuid]
 		if !known {
 			if older, taken := byName[f.name]; taken {
-				rb.dropReplacedTopic(older)
+				rb.deleteReplacedTopic(older)
 			}
 			byName[f.name] = uuid
 			t = &Topic{Name: f.name, UUID: uuid, CreatedMs: f.createdMs, Mirror: rb.mirrorOfNewTopic(f)}
@@ -326,9 +326,14 @@ func (rb *rebuild) addNewTopics() {
 	}
 }
 
-// dropReplacedTopic removes a topic that must have been deleted, because a newer topic has its name.
-func (rb *rebuild) dropReplacedTopic(uuid [16]byte) {
+// deleteReplacedTopic handles a topic that must have been deleted, because a newer topic has its name. The deletion may
+// have been a mistake, or may even have been undone under another name, so the topic goes to the trash if there is one.
+func (rb *rebuild) deleteReplacedTopic(uuid [16]byte) {
 	t := rb.topics[uuid]
+	if rb.base.featureLevel >= FeatureLevelUndelete && !t.Mirrored() {
+		t.Mirror, t.Deletion = nil, &Deletion{DeletedMs: rb.in.TimeMs, ExpiresMs: rb.in.TimeMs + maxRecoveryWindowMs}
+		return
+	}
 	for _, id := range t.PartitionIDs {
 		rb.queues.enqueueAs(Reference{PartitionID: id, DeletedMs: max(rb.in.TimeMs, 1), inDoubt: true}, rb.partitions[id].Segments)
 		rb.keepAll(slices.DeleteFunc(rb.listedCandidates(rb.partitions[id]), func(s *candidate) bool { return s.Sealed() }))
@@ -385,7 +390,7 @@ func (rb *rebuild) view() (*View, error) {
 		if rb.base.featureLevel < FeatureLevelMerges && rb.featureLevel >= FeatureLevelMerges {
 			t.CompactionHeld = t.hasCompactPolicy() // The backup predates the switch to that level, which set the hold.
 		}
-		b.addTopic(t)
+		var bytes int64
 		for _, id := range t.PartitionIDs {
 			p := rb.partitions[id]
 			p.segmentBytes = 0
@@ -394,7 +399,12 @@ func (rb *rebuild) view() (*View, error) {
 				live[p.Segments[i].Object]++
 			}
 			b.partitions.Set(id, p)
+			bytes += p.segmentBytes
 		}
+		if t.Trashed() {
+			t.Deletion.segmentBytes = bytes
+		}
+		b.addTopic(t)
 	}
 	b.released = rb.queues.released
 	for queue := range rb.queues.ReleaseQueues() {

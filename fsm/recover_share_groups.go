@@ -1,5 +1,7 @@
 package fsm
 
+import "slices"
+
 // generationsPerMs is more than the metadata group can issue in a millisecond.
 const generationsPerMs = 1000
 
@@ -32,8 +34,12 @@ func (rb *rebuild) recoverShareGroups(v *View) {
 				}
 			}
 		}
-		for t := range v.trashedShareTopics(known) {
-			g.trashed = g.trashed.Set(string(t.key()), known.suspendedGeneration(t))
+		for _, old := range slices.AppendSeq(rb.base.ShareTopics(known), rb.base.trashedShareTopics(known)) {
+			t, ok := v.StoredTopic(old.UUID)
+			if !ok || !t.Trashed() {
+				continue
+			}
+			g.trashed = g.trashed.Set(string(t.key()), v.shareGeneration)
 			for p := range v.PartitionsOf(t) {
 				if start, ok := known.starts.Get(p.ID); ok {
 					start.setSettled(start.Settled().Within(0, p.NextBase()))

@@ -29,14 +29,17 @@ func (m *mutation) discardShareStarts(t *Topic) {
 // resubscribeAll resumes the suspended subscriptions to a restored topic. The shards have dropped the states of its
 // records, so a new generation starts at the settled offsets that were last saved. A record can be delivered again, but
 // none is skipped.
-func (m *mutation) resubscribeAll(t *Topic) {
-	key := t.key()
+func (m *mutation) resubscribeAll(t *Topic, formerName string) {
+	key, recovered := t.key(), []string{t.Name}
+	if _, recreated := m.Topic(formerName); !recreated { // Otherwise the queue has yet to add the successor.
+		recovered = append(recovered, formerName)
+	}
 	for known := range m.SuspendedShareGroups(t) {
 		m.shareGeneration++
 		g := *known
 		g.trashed = g.trashed.Delete(string(key))
 		g.addTopic(key, m.shareGeneration)
-		g.forgetDeletedTopics(t.Name)
+		g.forgetDeletedTopics(recovered...)
 		for p := range m.PartitionsOf(t) {
 			if start, ok := g.starts.Get(p.ID); ok {
 				g.starts = g.starts.Set(p.ID, m.inheritShare(start, p, start.Settled(), start.CompactedEnd))

@@ -183,6 +183,8 @@ func (v *View) checkDeletion(t *Topic, c *metav1.DeleteTopic) *Rejection {
 		return reject(reason.TopicNotFound, "topic %s was deleted and has been restored since, so this request did not delete it", t.Name)
 	case t.Name != c.GetName():
 		return invalid("name", "the UUID belongs to topic %s", t.Name)
+	case t.Trashed():
+		return nil
 	case v.Copying(t):
 		return reject(reason.TopicMirrored, "mirror %s copies topic %s; pause or promote the topic before deleting it", t.Mirror.GetMirror(), t.Name)
 	}

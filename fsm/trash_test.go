@@ -170,7 +170,7 @@ func TestQueueResumesWithItsTopic(t *testing.T) {
 			p.state.view, _ = p.runRecovery(p.state.View())
 		}
 
-		p.mustApply(p.undelete(1, "jobs"))
+		p.mustApply(p.undelete(1, "renamed"))
 		require.EqualValues(t, 7, p.queueStart(1).Offset)
 		require.Greater(t, p.queueStart(1).Generation, before.Generation)
 		g, _ := p.state.View().ShareGroup("q")
@@ -202,25 +202,49 @@ func TestOnlyAPromotedCopyGoesToTheTrash(t *testing.T) {
 	}
 }
 
-func TestRecoveryKeepsTheTrashBesideANamesake(t *testing.T) {
-	p := newLostCluster(t)
-	p.mustApply(setLevel(FeatureLevelUndelete))
-	p.create("orders", 1)
-	p.upload("old", "orders", 0, 0, 10)
-	p.put("pending", "orders", 0, 10, 20)
-	p.trash(1)
-	backup := p.state.View()
-	p.create("orders", 1)
-	p.upload("new", "orders", 0, 0, 3)
+func TestRecoveryKeepsADeletedTopicBesideItsNamesake(t *testing.T) {
+	for _, backupHasDeletion := range []bool{true, false} {
+		p := newQueueCluster(t)
+		p.mustApply(setLevel(FeatureLevelUndelete))
+		p.upload("old", "jobs", 0, 0, 10)
+		p.put("pending", "jobs", 0, 10, 20)
+		backup := p.state.View()
+		if p.trash(1); backupHasDeletion {
+			backup = p.state.View()
+		}
+		p.create("jobs", 1)
+		p.upload("new", "jobs", 0, 0, 3)
 
-	v, report := p.runRecovery(backup)
-	require.Empty(t, report.Replaced)
-	require.Equal(t, []string{"orders"}, report.Trashed)
-	require.Greater(t, storedTopic(v, 1).Deletion.ExpiresMs, int64(recoveredMs+windowMs), "the outage must not use up the window")
-	p.state.view = v
-	p.mustApply(p.undelete(1, "before"))
-	require.Equal(t, []string{"old", "pending"}, objectsOf(partitionOf(t, p.state.View(), "before", 0).Segments))
-	require.Equal(t, []string{"new"}, objectsOf(partitionOf(t, p.state.View(), "orders", 0).Segments))
+		v, report := p.runRecovery(backup)
+		require.Empty(t, report.Replaced)
+		require.Equal(t, []string{"jobs"}, report.Trashed)
+		require.Greater(t, storedTopic(v, 1).Deletion.ExpiresMs, int64(recoveredMs+windowMs), "the outage must not use up the window")
+		p.state.view = v
+		p.mustApply(p.undelete(1, "before"))
+		require.Equal(t, []string{"old", "pending"}, objectsOf(partitionOf(t, p.state.View(), "before", 0).Segments))
+		require.Equal(t, []string{"new"}, objectsOf(partitionOf(t, p.state.View(), "jobs", 0).Segments))
+		require.EqualValues(t, 5, p.queueStart(1).Offset)
+	}
+}
+
+func TestRenamedTopicLeavesTheEpochsOfItsFormerName(t *testing.T) {
+	m := newTrashMachine(t)
+	m.trash(1)
+	m.mustApply(createTopic(3, "orders", 1, nil))
+	m.mustApply(m.undelete(1, "before"))
+	v := m.state.View()
+	require.Greater(t, v.LeaderEpoch(partitionOf(t, v, "before", 0), 1), v.LeaderEpoch(partitionOf(t, v, "orders", 0), 1)+10*epochsPerMove)
+}
+
+func TestReplacedTopicIsNotEvictedByItsOwnDeletion(t *testing.T) {
+	m := newTrashMachine(t)
+	m.mustApply(createTopic(3, "wide", MaxTrashedPartitions-1, nil))
+	m.mustApply(commit("large", 0, segment(3, 0, 10)))
+	m.trash(1)
+	m.trash(3)
+	m.mustApply(createTopic(4, "orders", 2, nil))
+	m.mustApply(m.undelete(1, "orders"))
+	require.Equal(t, []*Topic{storedTopic(m.state.View(), 4)}, slices.Collect(m.state.View().Trash()))
 }
 
 func TestFullTrashEvictsTheSmallestTopics(t *testing.T) {

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"maps"
+	"math"
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -13,6 +14,11 @@ func init() {
 }
 
 const undeleteSubject = "restoring a deleted topic"
+
+// renameEpochGap separates the leader epochs of a renamed topic from those of its former name. Kafka has no renames, so
+// a client may keep fetching the old topic id on behalf of that name, and would commit the offsets to a successor. Its
+// epoch then comes from the former name, so the gap fences it.
+const renameEpochGap = 100*epochsPerMove + epochsPerMove/2
 
 // CheckUndeleteLevel returns a *Rejection if the cluster is below the feature level of the trash.
 func (v *View) CheckUndeleteLevel() error {
@@ -83,12 +89,13 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 	}
 	trashed, _ := m.StoredTopic(t.UUID)
 	m.trash.remove(trashed) // first, so that the successor cannot evict it
-	if _, taken := m.Topic(t.Name); taken {
+	if successor, taken := m.Topic(t.Name); taken {
+		m.evictTrash(MaxTrashedPartitions-successor.NumPartitions(), c.GetReplace().GetTimeMs()) // so that it cannot evict itself
 		if r := m.deleteTopic(c.GetReplace()); r != nil {
 			return r
 		}
 	}
-	if r := m.raiseEpochs(t, c.GetTerms()); r != nil {
+	if r := m.raiseEpochs(t, t.Name != trashed.Name, c.GetTerms()); r != nil {
 		return r
 	}
 	t.RestoreID = m.nextPartition
@@ -97,7 +104,7 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 	m.freshProducerID = m.nextProducerID
 	t.FirstProducerID = m.freshProducerID
 	m.setTopic(t)
-	m.resubscribeAll(t)
+	m.resubscribeAll(t, trashed.Name)
 	m.journal.topics.add(m.index, t.Name)
 	m.result.TopicUuid = t.UUID[:]
 	return nil
@@ -106,7 +113,7 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 // raiseEpochs returns the partitions of a restored topic to the counts of their shards, and lifts their leader epochs
 // above any that the name has had. The last topic of that name may have been in other shards, so this works like a move
 // from there.
-func (m *mutation) raiseEpochs(t *Topic, terms map[uint32]uint64) *Rejection {
+func (m *mutation) raiseEpochs(t *Topic, renamed bool, terms map[uint32]uint64) *Rejection {
 	for _, number := range m.RestoreShards(t) {
 		if _, ok := terms[number]; !ok {
 			return reject(reason.NoLeader, "topic %s has changed its shards during the restore, so the term of shard %d is missing", t.Name, number)
@@ -120,7 +127,9 @@ func (m *mutation) raiseEpochs(t *Topic, terms map[uint32]uint64) *Rejection {
 			h := previous[p.Number]
 			floor = raiseEpochOffset(h.epochOffset, max(terms[h.shard], m.shardInfo(h.shard).term), terms[p.Shard])
 		}
-		p.epochOffset = max(p.epochOffset, floor)
+		if p.epochOffset = max(p.epochOffset, floor); renamed {
+			p.epochOffset = min(p.epochOffset, math.MaxInt32-renameEpochGap) + renameEpochGap
+		}
 		shards[p.Shard].partitions++
 		m.setResized(&p)
 	}
