@@ -22,6 +22,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // Clients of three libraries write, transact and consume while faults overlap. None of them stalls, and the logs agree
 // with what they were told, both before and after a recovery from the bucket, and on a standby that has mirrored them.
 // Every copied input of an application has an output after its failover, and every job of a queue is accounted for.
+// Topics that are deleted and restored at random keep their records.
 func TestCombinedFaults(t *testing.T) {
 	s := readSettings(t)
 	t.Logf("seed %d, faults %v for at least %v", s.seed, s.faults, s.duration)
@@ -33,7 +34,7 @@ func TestCombinedFaults(t *testing.T) {
 		logTotals(t, w)
 		t.Logf("seed %d, faults:%s", s.seed, formatCounts(n.counts))
 	}()
-	mirror, queue := startStandby(w), startJobs(c, s)
+	mirror, queue, deleted := startStandby(w), startJobs(c, s), startUndeletes(c, s)
 	keeping, following := startApplication(c, "keeping", true), startApplication(c, "following", false)
 	w.awaitProgress()
 	c.awaitCompaction()
@@ -55,13 +56,16 @@ func TestCombinedFaults(t *testing.T) {
 	mirror.failOver()
 	mirror.requireNoSkippedInput(requireValid(t, w.journal))
 
-	queue.backUp()
 	keeping.failOver()
 	following.failOver()
+	deleted.finish()
+	deleted.deleteBeforeRecovery()
+	queue.backUp()
 
 	w.writeToAllPartitions("test/open", true)
 	n.logf("recover from the bucket")
 	c.recoverFromBucket()
+	deleted.requireRestored()
 	w.readLogs("test/recovered")
 	queue.requireAccounted()
 	c.awaitUnsealing()

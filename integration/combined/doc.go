@@ -8,6 +8,9 @@
 // copied input must have an output. A queue works on topics that have a short retention, grow and are recreated, and must
 // account for every job after the recovery. The packages application and ledger of the simulation have these workloads.
 //
+// An operator deletes, recreates, restores and replaces further topics under a running producer, a consumer group and a
+// queue. One of them expires, and another is restored after the recovery. That workload is in package trash.
+//
 // # Settings
 //
 //	STREAMHOUSE_COMBINED_DURATION  how long to inject faults, such as 30m; each kind occurs at least once in any case

@@ -31,7 +31,12 @@
 //
 //	make simulate FAMILY=queues SEEDS=100
 //
-// Sick runs (SickPlan) are the sixth family. One long fault leaves a node alive but sick, or affects all nodes equally.
+// Undelete runs (UndeletePlan) are the sixth family. Operators delete, recreate, restore and replace topics while
+// clients use them, partitions move, and faults strike at these changes. Package trash has the workload.
+//
+//	make simulate FAMILY=undelete SEEDS=100
+//
+// Sick runs (SickPlan) are the seventh family. One long fault leaves a node alive but sick, or affects all nodes equally.
 // While it lasts, the run checks that writes make progress, where the leaders are, and which node the status names.
 //
 //	make simulate FAMILY=sick SEEDS=100

@@ -78,9 +78,9 @@ func (m *mover) watchEpochs(ctx context.Context, node int, r *rand.Rand) {
 }
 
 func (m *mover) fetchEpochs(ctx context.Context, c *kafka.Client, node int, final bool) ([]kafka.Leadership, error) {
-	topics := m.topics
+	topics := slices.Concat(m.topics, m.reused)
 	if _, ok := m.c.Metadata().Topic(temporaryTopic); ok && len(m.earlier) == 0 {
-		topics = append(slices.Clone(topics), temporaryTopic)
+		topics = append(topics, temporaryTopic)
 	}
 	query := m.h.LeaderEpochs(m.c.Nodes[node].ID, final)
 	leaders, err := c.Metadata(ctx, m.c.Nodes[node].KafkaAddr(), topics...)
@@ -160,7 +160,7 @@ func (m *mover) probePartition(ctx context.Context, p history.Partition) error {
 	_, err := m.runningClient().ListOffsets(ctx, &streamhousev1.ListOffsetsRequest{
 		Topic: p.Topic, Partitions: []int32{p.Number}, Position: &streamhousev1.ListOffsetsRequest_Latest{Latest: true},
 	})
-	if errorReason(err) == "TOPIC_NOT_FOUND" {
+	if why := errorReason(err); why == "TOPIC_NOT_FOUND" || why == "PARTITION_NOT_FOUND" {
 		return nil // inspectError reports this unless the topic is one of those that are deleted
 	}
 	return err

@@ -73,7 +73,7 @@ func (m *mover) randomMove(r *rand.Rand) fsm.Move {
 		}
 		return byShard[shard]
 	}
-	for t := range view.Topics() {
+	for t := range view.StoredTopics() {
 		for _, id := range t.PartitionIDs {
 			if _, moving := view.MoveOfPartition(id); !moving && r.IntN(2) == 0 {
 				p, _ := view.Partition(id)
@@ -209,7 +209,11 @@ func (m *mover) deleteInMidMove(ctx context.Context, r *rand.Rand) {
 	mv.Partitions = append(mv.Partitions, partitionID)
 	id := m.start(ctx, mv)
 	think(ctx, r, moveTime/3)
-	_, err = nc.DeleteTopic(ctx, &streamhousev1.DeleteTopicRequest{Name: temporaryTopic})
+	if id%4 == 0 { // the partition stays in the move
+		_, err = nc.DeleteTopic(ctx, &streamhousev1.DeleteTopicRequest{Name: temporaryTopic})
+	} else {
+		_, err = nc.DeleteTopicPermanently(ctx, &streamhousev1.DeleteTopicPermanentlyRequest{Name: temporaryTopic})
+	}
 	if after, ok := m.c.Metadata().Move(id); ok && !slices.Contains(after.Partitions, partitionID) {
 		m.count(deletedMoves)
 	}

@@ -43,6 +43,12 @@ var moveKinds = []Kind{
 
 // NewMovePlan returns the plan for a seed.
 func NewMovePlan(seed uint64) MovePlan {
+	p := newMovePlanWithoutSealing(seed)
+	p.addSealing(sealingLead)
+	return p
+}
+
+func newMovePlanWithoutSealing(seed uint64) MovePlan {
 	r := rand.New(rand.NewPCG(seed, 35))
 	between := func(low, high time.Duration) time.Duration { return low + time.Duration(r.Int64N(int64(high-low))) }
 	p := MovePlan{Transactional: r.IntN(2) == 0, Shards: 2, Disturbed: []float64{0.05, 0.2, 0.4}[r.IntN(3)], LeaveDown: r.IntN(4) == 0}
@@ -81,7 +87,6 @@ func NewMovePlan(seed uint64) MovePlan {
 		at += between(500*time.Millisecond, 3*time.Second)
 	}
 	p.AwaitJanitor, p.OutlastFence = r.IntN(3) == 0, r.IntN(12) == 0
-	p.addSealing(sealingLead)
 	return p
 }
 

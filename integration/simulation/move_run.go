@@ -45,6 +45,8 @@ type mover struct {
 	// topics lists the workload's topics, which are never deleted. keys returns its groups and transactional ids.
 	topics []string
 	keys   func() []string
+	// reused lists names that pass from one topic to another. Their leader epochs must not decrease either.
+	reused []string
 
 	peer *cluster.Peer
 	// metadataLeader is the index of the node that last accepted a proposal.

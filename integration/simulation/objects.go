@@ -123,7 +123,7 @@ func (s *sim) sealedObjects(ctx context.Context, view *fsm.View) (map[string]boo
 // listedObjects returns the objects of the segments in memory, and both copies of the partitions' pages.
 func listedObjects(view *fsm.View) map[string]bool {
 	listed := make(map[string]bool)
-	for t := range view.Topics() {
+	for t := range view.StoredTopics() {
 		for _, id := range t.PartitionIDs {
 			p, _ := view.Partition(id)
 			for i := range p.Segments {

@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
+	"github.com/streamhouse/streamhouse/integration/simulation/trash"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
@@ -48,6 +51,8 @@ func (s *sim) runUntilRecovery(ctx context.Context, faults []Fault, startClients
 	s.trace.Event("nemesis", "all nodes lose their disks")
 	err = errors.Join(err, newNemesis(s).crashAll(disk.LoseNone))
 	uploaded := uploadedEnds(s.c.Metadata())
+	// A recovery may give a name back to an earlier topic, so an undelete run compares the ends by UUID instead.
+	maps.DeleteFunc(uploaded, func(p history.Partition, _ int64) bool { return trash.Owns(p.Topic) })
 	abandonClients()
 	if err := errors.Join(err, awaitClients()); err != nil {
 		return err
@@ -96,9 +101,12 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	}
 	s.keepForOperator(slices.DeleteFunc(names, func(name string) bool {
 		_, isSealed := sealed[name]
-		return isSealed || plan.View.ObjectKnown(name)
+		return (isSealed || plan.View.ObjectKnown(name)) && !s.hasReplacedTopic(ctx, plan, name)
 	})...)
 
+	if s.backup, err = s.readBackup(ctx, plan.Checkpoint); err != nil {
+		return fmt.Errorf("read the metadata backup: %w", err)
+	}
 	if s.onRecovery != nil {
 		s.onRecovery(s.c.Metadata(), plan.View)
 	}
@@ -111,6 +119,33 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 		return err
 	}
 	return s.setCleanupPolicy(ctx, s.rand(80), "compact") // the recovery may have interrupted a ChangePolicy fault
+}
+
+// hasReplacedTopic reports whether an object has records of a topic that a recovery has dropped for a newer one of the same
+// name. The recovery only infers that deletion, so the janitor keeps the object even after its other records are gone.
+func (s *sim) hasReplacedTopic(ctx context.Context, plan *recovery.Plan, object string) bool {
+	if len(plan.Report.Replaced) == 0 {
+		return false
+	}
+	footer, err := s.c.Bucket.Footer(ctx, object)
+	return err == nil && slices.ContainsFunc(footer.GetSegments(), func(segment *metav1.FooterSegment) bool {
+		_, kept := plan.View.StoredTopic([16]byte(segment.GetTopicUuid()))
+		return !kept
+	})
+}
+
+// readBackup returns the metadata in a backup. It is empty if the name is.
+func (s *sim) readBackup(ctx context.Context, name string) (*fsm.View, error) {
+	state := fsm.New()
+	if name == "" {
+		return state.View(), nil
+	}
+	body, err := s.c.Bucket.Direct().Get(ctx, name, 0, -1)
+	if err != nil {
+		return nil, err
+	}
+	err = errors.Join(state.Restore(body), body.Close())
+	return state.View(), err
 }
 
 // uploadedEnds returns the offset at which the manifest ends for each partition.

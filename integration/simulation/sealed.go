@@ -230,6 +230,9 @@ func (s *sim) awaitExactBucket(ctx context.Context, after string) error {
 	s.c.Bucket.Settle()
 	return retryHealed(ctx, "wait for the janitor after "+after, func(ctx context.Context) error {
 		view := s.c.Metadata()
+		for t := range view.Trash() {
+			return fmt.Errorf("topic %s is still in the trash", t.Name)
+		}
 		for queue := range view.ReleaseQueues() {
 			return fmt.Errorf("page %s is still in the release queue", queue[0].Object)
 		}

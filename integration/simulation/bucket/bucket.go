@@ -121,6 +121,12 @@ func (b *Bucket) Sizes(ctx context.Context) (map[string]int64, error) {
 	})
 }
 
+// Has reports whether an object exists. It is not subject to faults.
+func (b *Bucket) Has(ctx context.Context, name string) bool {
+	_, err := b.inner.Head(ctx, name)
+	return err == nil
+}
+
 // Direct returns the store without its latency and its faults.
 func (b *Bucket) Direct() object.Getter { return b.inner }
 

@@ -204,8 +204,8 @@ func (c *Cluster) Metadata() (newest *fsm.View) {
 // Views returns the metadata of the running nodes that have finished starting.
 func (c *Cluster) Views() (views []*fsm.View) {
 	for _, n := range c.Nodes {
-		if inc := n.running(); inc != nil && inc.node.Metadata() != nil {
-			views = append(views, inc.node.Metadata())
+		if v := n.Metadata(); v != nil {
+			views = append(views, v)
 		}
 	}
 	return views

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/cluster/vitals"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/wire"
 	"github.com/streamhouse/streamhouse/node"
@@ -63,6 +64,14 @@ func (n *Node) Up() bool { return n.running() != nil }
 func (n *Node) Disk() *disk.Disk {
 	if inc := n.running(); inc != nil {
 		return inc.disk
+	}
+	return nil
+}
+
+// Metadata returns the metadata that the node has applied, or nil if it is down or has not finished starting.
+func (n *Node) Metadata() *fsm.View {
+	if inc := n.running(); inc != nil {
+		return inc.node.Metadata()
 	}
 	return nil
 }

@@ -41,6 +41,16 @@ const (
 	Misuse             Kind = "MISUSE"              // the test violated the rules of History
 )
 
+// Kinds of violations that concern deleted topics.
+const (
+	TrashRead          Kind = "TRASH READ"           // a request has read a topic that its node knew to be deleted
+	TrashWritten       Kind = "TRASH WRITTEN"        // a leader has admitted a write to a topic that it knew to be deleted
+	NotRestored        Kind = "NOT RESTORED"         // a topic that may have been restored lacks an acknowledged record
+	NameShared         Kind = "NAME SHARED"          // two live topics have the same name
+	ExpiredAndRestored Kind = "EXPIRED AND RESTORED" // both the restore and the expiry of one deletion took effect
+	TrashReleased      Kind = "TRASH RELEASED"       // a segment of a trashed topic no longer counts as live
+)
+
 // Violation is a broken guarantee that Check has found.
 type Violation struct {
 	Kind Kind
