@@ -19,6 +19,10 @@ const (
 	replayers = 24
 	// replayHost is the host of all replaying consumers. Each has its own connections.
 	replayHost = 99
+	// replayMetadataAge is how long a consumer keeps the leader that it has looked up. For each lookup, the witness has the
+	// leader confirm itself. With one lookup per read, these responses alone would exceed the share of the full link that
+	// the connection between the two nodes gets, and all forwarded requests would queue behind them.
+	replayMetadataAge = 5 * time.Second
 )
 
 // limitUplinks gives every node the same capacity for all that it sends to the other nodes and to the replaying
@@ -64,18 +68,22 @@ func (x *sickRun) replay(ctx context.Context) (err error) {
 		conns[n.ID] = c
 		defer func() { err = errors.Join(err, c.conn.Close()) }()
 	}
+	var leader *nodeClient
+	var refreshAt time.Time
 	// The links are limited from the start of the fault. Before that, the consumers would read millions of times.
 	for delay := time.Until(x.start) + time.Second; pause.For(ctx, delay) == nil && time.Until(x.end) > time.Second; delay = 0 {
 		err := retry(ctx, func(ctx context.Context) error {
-			res, err := x.witness.GetTopic(ctx, &streamhousev1.GetTopicRequest{Name: hotTopic})
-			if err != nil {
-				return err
+			if leader == nil || time.Now().After(refreshAt) {
+				res, err := x.witness.GetTopic(ctx, &streamhousev1.GetTopicRequest{Name: hotTopic})
+				if err != nil {
+					return err
+				}
+				leader, refreshAt = conns[res.GetTopic().GetPartitions()[0].GetLeader()], time.Now().Add(replayMetadataAge)
 			}
-			leader, ok := conns[res.GetTopic().GetPartitions()[0].GetLeader()]
-			if !ok {
+			if leader == nil {
 				return errors.New("the partition has no leader")
 			}
-			_, err = leader.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: hotTopic})
+			_, err := leader.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: hotTopic})
 			return err
 		})
 		if err != nil {
