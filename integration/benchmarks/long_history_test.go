@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/client"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/harness"
 	"github.com/streamhouse/streamhouse/integration/synthetic"
 )
@@ -213,11 +213,11 @@ func (a *agedNode) mergeBacklog(b *testing.B) float64 {
 	return rate
 }
 
+// deleteTopic skips the trash, so that the node starts to delete the objects.
 func (a *agedNode) deleteTopic(b *testing.B, topic string) {
 	b.Helper()
-	cl := a.Client(client.Config{})
-	require.NoError(b, client.NewAdmin(cl).DeleteTopic(b.Context(), topic))
-	require.NoError(b, cl.Close())
+	_, err := a.node.DeleteTopicPermanently(b.Context(), &streamhousev1.DeleteTopicPermanentlyRequest{Name: topic})
+	require.NoError(b, err)
 }
 
 // measureHistoryRecovery measures the time from the start of `cluster recover` until a new node delivers the first
