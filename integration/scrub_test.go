@@ -52,7 +52,8 @@ func TestScrubberRepairsCorruptLog(t *testing.T) {
 	ledger.Verify(t, c.Nodes...)
 
 	// The object store rejects uploads, so the missing object cannot be rewritten. It is reported until its topic is
-	// deleted permanently. The test takes the oldest object, because the leader change may have left a later one uncommitted.
+	// deleted permanently. The test takes the oldest object, because the leader change may have left a later one
+	// uncommitted.
 	defer c.Proxy.Inject(harness.ProxyFault{Methods: []string{http.MethodPut}, Key: ".seg", Status: http.StatusServiceUnavailable})()
 	require.NoError(t, c.Gateway.Delete(t.Context(), harness.Bucket, segmentObjects(t, c)[0]))
 	waitCorruptObjects(t, c, 1)

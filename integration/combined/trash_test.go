@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/streamhouse/streamhouse/integration/harness"
 	"github.com/streamhouse/streamhouse/integration/simulation/trash"
 )
 
@@ -99,7 +100,12 @@ func (u *undeletes) finish() {
 
 // deleteBeforeRecovery leaves a topic in the trash. The caller must wait for a metadata backup.
 func (u *undeletes) deleteBeforeRecovery() {
-	require.NoError(u.cluster.t, u.cluster.poll(func(ctx context.Context) error { return u.Delete(ctx, trash.Names[0]) }))
+	require.NoError(u.cluster.t, u.cluster.poll(func(ctx context.Context) error {
+		if err := u.Delete(ctx, trash.Names[0]); harness.Reason(err) != "TOPIC_NOT_FOUND" { // otherwise an earlier attempt succeeded
+			return err
+		}
+		return nil
+	}))
 }
 
 // requireRestored restores the trash of the recovered cluster, and checks the whole workload.

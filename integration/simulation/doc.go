@@ -36,8 +36,9 @@
 //
 //	make simulate FAMILY=undelete SEEDS=100
 //
-// Sick runs (SickPlan) are the seventh family. One long fault leaves a node alive but sick, or affects all nodes equally.
-// While it lasts, the run checks that writes make progress, where the leaders are, and which node the status names.
+// Sick runs (SickPlan) are the seventh family. One long fault leaves a node alive but sick, or affects all nodes
+// equally. While it lasts, the run checks that writes make progress, where the leaders are, and which node the status
+// names.
 //
 //	make simulate FAMILY=sick SEEDS=100
 //

@@ -121,8 +121,9 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	return s.setCleanupPolicy(ctx, s.rand(80), "compact") // the recovery may have interrupted a ChangePolicy fault
 }
 
-// hasReplacedTopic reports whether an object has records of a topic that a recovery has dropped for a newer one of the same
-// name. The recovery only infers that deletion, so the janitor keeps the object even after its other records are gone.
+// hasReplacedTopic reports whether an object has records of a topic that a recovery has dropped for a newer one of the
+// same name. The recovery only infers that deletion, so the janitor keeps the object even after its other records are
+// gone.
 func (s *sim) hasReplacedTopic(ctx context.Context, plan *recovery.Plan, object string) bool {
 	if len(plan.Report.Replaced) == 0 {
 		return false

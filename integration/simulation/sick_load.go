@@ -19,9 +19,9 @@ const (
 	replayers = 24
 	// replayHost is the host of all replaying consumers. Each has its own connections.
 	replayHost = 99
-	// replayMetadataAge is how long a consumer keeps the leader that it has looked up. For each lookup, the witness has the
-	// leader confirm itself. With one lookup per read, these responses alone would exceed the share of the full link that
-	// the connection between the two nodes gets, and all forwarded requests would queue behind them.
+	// replayMetadataAge is how long a consumer keeps the leader that it has looked up. For each lookup, the witness has
+	// the leader confirm itself. With one lookup per read, these responses alone would exceed the share of the full link
+	// that the connection between the two nodes gets, and all forwarded requests would queue behind them.
 	replayMetadataAge = 5 * time.Second
 )
 

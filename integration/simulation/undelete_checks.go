@@ -187,7 +187,8 @@ func (x *undeleteRun) knowsDeletion(node int, t trash.Topic) func() bool {
 	return func() bool { return knew && n.Disk() == incarnation && isTrashed(n.Metadata(), t) }
 }
 
-// probeTrash reads from a trashed partition by its id. It then sends its leader a write, as a node with stale metadata does.
+// probeTrash reads from a trashed partition by its id. It then sends its leader a write, as a node with stale metadata
+// does.
 func (x *undeleteRun) probeTrash(ctx context.Context, r *rand.Rand) error {
 	view := x.c.Metadata()
 	trashed := slices.DeleteFunc(topicsOf(view), func(t trash.Topic) bool { return t.Expires.IsZero() })

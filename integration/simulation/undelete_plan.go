@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// UndeletePlan is the plan of an undelete run. Operators delete and restore topics while partitions move, and each fault
-// waits for a deletion, a restore or a step of a move.
+// UndeletePlan is the plan of an undelete run. Operators delete and restore topics while partitions move, and each
+// fault waits for a deletion, a restore or a step of a move.
 type UndeletePlan struct {
 	MovePlan
 	// Window is the nodes' --undelete-window.
@@ -16,7 +16,8 @@ type UndeletePlan struct {
 	Lead time.Duration
 }
 
-// NewUndeletePlan returns the plan for a seed. It takes its faults, its shards and its recovery from the seed's move run.
+// NewUndeletePlan returns the plan for a seed. It takes its faults, its shards and its recovery from the seed's move
+// run.
 func NewUndeletePlan(seed uint64) UndeletePlan {
 	r := rand.New(rand.NewPCG(seed, 7919))
 	p := UndeletePlan{MovePlan: newMovePlanWithoutSealing(seed), Window: time.Duration(2+r.IntN(3)) * time.Second}

@@ -209,8 +209,8 @@ func (x *undeleteRun) produce(ctx context.Context, r *rand.Rand) error {
 	return c.Close()
 }
 
-// raceWithExpiry restores the topic that expires next at about the end of its window, and sometimes deletes it again. The
-// controller's own proposal rarely falls into these milliseconds, so the run proposes the expiry too. Half of its
+// raceWithExpiry restores the topic that expires next at about the end of its window, and sometimes deletes it again.
+// The controller's own proposal rarely falls into these milliseconds, so the run proposes the expiry too. Half of its
 // proposals are late, like those of a controller that has been paused.
 func (x *undeleteRun) raceWithExpiry(ctx context.Context, r *rand.Rand) error {
 	var next trash.Topic

@@ -71,7 +71,8 @@ type commit struct {
 	offset int64
 }
 
-// fetch is a request for a committed offset, which is -1 if there was none. commits holds the earlier attempts to commit one.
+// fetch is a request for a committed offset, which is -1 if there was none. commits holds the earlier attempts to
+// commit one.
 type fetch struct {
 	interval
 	location

@@ -75,7 +75,9 @@ func (b *book) checkWrite(w *Write, found []location) {
 				w.Value, clock(delivery.end))
 		}
 	}
-	stored := slices.ContainsFunc(found, func(at location) bool { return at.partition == w.Partition && (w.offset < 0 || at.offset == w.offset) })
+	stored := slices.ContainsFunc(found, func(at location) bool {
+		return at.partition == w.Partition && (w.offset < 0 || at.offset == w.offset)
+	})
 	if w.acknowledged && !stored && !slices.ContainsFunc(candidates, func(id ID) bool { return b.mayHaveHeld(id, w) }) {
 		b.report(history.NotRestored, w.Topic, w.Partition, "%q was acknowledged at offset %d at %s, but none of the topics %v has it there",
 			w.Value, w.offset, clock(w.end), candidates)

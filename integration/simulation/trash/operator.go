@@ -15,8 +15,8 @@ import (
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
 )
 
-// List returns the workload's live and trashed topics. It lists the trash before and after the live topics, and fails if
-// the trash has changed, because it could then have missed a topic.
+// List returns the workload's live and trashed topics. It lists the trash before and after the live topics, and fails
+// if the trash has changed, because it could then have missed a topic.
 func (w *Workload) List(ctx context.Context) ([]Topic, error) {
 	n, begin := w.anyNode(), time.Now()
 	before, beforeErr := n.listTrash(ctx)

@@ -2,8 +2,8 @@
 // clients see. The simulation and the combined fault test share it.
 //
 // A write names its topic, and that name can belong to several topics while the write is in flight. The workload
-// therefore records which topics have had each name, and when. An acknowledged record counts as lost if reads have shown
-// that none of them has it.
+// therefore records which topics have had each name, and when. An acknowledged record counts as lost if reads have
+// shown that none of them has it.
 package trash
 
 import (
@@ -262,7 +262,8 @@ func (n node) readAll(ctx context.Context, topic string, p *streamhousev1.Partit
 	return values[:end.GetOffset()], nil
 }
 
-// appendValues stores the values of record batches at their offsets. A gap becomes empty values, which no one has written.
+// appendValues stores the values of record batches at their offsets. A gap becomes empty values, which no one has
+// written.
 func appendValues(values []string, data []byte) ([]string, error) {
 	batches, err := record.SplitStored(data)
 	for _, batch := range batches {
@@ -312,8 +313,8 @@ func (w *Workload) commit(ctx context.Context, n node, t *streamhousev1.Topic, p
 	return err
 }
 
-// Work receives jobs from the queue, and accepts them. It leaves some locked at their first delivery, so that a deletion
-// meets unsettled jobs.
+// Work receives jobs from the queue, and accepts them. It leaves some locked at their first delivery, so that a
+// deletion meets unsettled jobs.
 func (w *Workload) Work(ctx context.Context, r *rand.Rand) error {
 	n, begin := w.anyNode(), time.Now()
 	resp, err := n.Receive(ctx, &streamhousev1.ReceiveRequest{Queue: Queue, MaxRecords: 100, MaxWaitMs: 300})
