@@ -27,7 +27,7 @@ func TestDefaultUndeleteWindow(t *testing.T) {
 	t.Run("a restore requests no segment", func(t *testing.T) { testRestoreOfManyPartitions(t, c) })
 }
 
-// testRecreatedTopic acts like a test suite that recreates its topic for each case, and that knows nothing of the trash.
+// testRecreatedTopic acts like a test suite that recreates its topic for each case, and knows nothing of the trash.
 func testRecreatedTopic(t *testing.T, c *harness.Cluster, addrs []string) {
 	t.Helper()
 	const topic, group = "fixture", "suite"

@@ -229,8 +229,9 @@ func (r *restoredTopic) testRecovery(t *testing.T) {
 	successor.Verify(t, r.Nodes[0])
 }
 
-// A window up to --purge-within does not delay the deadline for deleted records, neither in an object that holds only the
-// deleted topic nor in one that must be purged. A busy machine can miss the deadline, so only the nightly run checks it.
+// A window up to --purge-within does not delay the deadline for deleted records, neither in an object that holds only
+// the deleted topic nor in one that must be purged. A busy machine can miss the deadline, so only the nightly run
+// checks the time.
 func TestUndeleteWindowKeepsTheDeadline(t *testing.T) {
 	t.Parallel()
 	const (

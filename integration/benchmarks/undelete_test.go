@@ -54,8 +54,8 @@ func measureWideRestore(b *testing.B) {
 	checkResult(b, "restore of 1,000 partitions, slowest", percentile(ms, 100), "ms", atMost(2000))
 }
 
-// measureHistoryRestore compares a year of history with an empty topic. That topic has a node of its own, so that a cost
-// for the size of the whole manifest counts too.
+// measureHistoryRestore compares a year of history with an empty topic. That topic has a node of its own, so that a
+// cost for the size of the whole manifest counts too.
 func measureHistoryRestore(b *testing.B, partitions int32) {
 	b.Helper()
 	quiet := map[string]string{"scrub-bytes-per-second": "0"} // The bucket would count its reads.

@@ -134,18 +134,3 @@ func waitOutput(t *testing.T, p *harness.Process, pattern string) (match []strin
 	})
 	return match
 }
-
-// readAll calls f for every record of a topic.
-func (c *cluster) readAll(ctx context.Context, topic string, f func(*streamhousev1.ConsumedRecord) error) error {
-	n := c.Running()[0]
-	ends, err := n.HighWatermarks(ctx, topic)
-	if err != nil {
-		return err
-	}
-	for partition, end := range ends {
-		if err := n.Read(ctx, topic, partition, 0, end, f); err != nil {
-			return err
-		}
-	}
-	return nil
-}

@@ -1,12 +1,14 @@
 package kafka_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -43,4 +45,19 @@ func (c *cluster) kgo(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	require.NoError(t, err)
 	t.Cleanup(cl.Close)
 	return cl
+}
+
+// readAll calls f for every record of a topic.
+func (c *cluster) readAll(ctx context.Context, topic string, f func(*streamhousev1.ConsumedRecord) error) error {
+	n := c.Running()[0]
+	ends, err := n.HighWatermarks(ctx, topic)
+	if err != nil {
+		return err
+	}
+	for partition, end := range ends {
+		if err := n.Read(ctx, topic, partition, 0, end, f); err != nil {
+			return err
+		}
+	}
+	return nil
 }
