@@ -342,6 +342,9 @@ func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+	// The group's saved offsets and its events then name both topics.
+	require.Regexp(t, `^204 `, sendRoute(t, n, harness.ClientTLS(), "DELETE /groups/readers"))
+	require.Regexp(t, `^200 .*hidden-topic`, sendRoute(t, n, harness.ClientTLS(), "POST /groups/readers/undo {}"))
 	for _, group := range []string{"readers", "hidden-group"} {
 		_, err := n.GroupHeartbeat(callContext(t), &streamhousev1.GroupHeartbeatRequest{
 			Group: group, MemberId: "m", Topics: []string{"logs", "hidden-topic"}, Sequence: 1,
