@@ -105,7 +105,7 @@ func (w *workload) expectations() []expectation {
 	trash, err := w.leader.ListDeletedTopics(callContext(w.t), &streamhousev1.ListDeletedTopicsRequest{Name: "short-lived"})
 	require.NoError(w.t, err)
 	require.Len(w.t, trash.GetTopics(), 1)
-	segments := 1.0 // The deleted topic keeps its segment while it is in the trash.
+	segments := 1.0                   // The deleted topic keeps its segment while it is in the trash.
 	sizes := make(map[string]float64) // The workload ends with everything uploaded.
 	for _, topic := range []string{"orders", "archive"} {
 		for _, p := range w.c.Topic(topic).GetPartitions() {

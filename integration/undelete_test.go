@@ -89,11 +89,11 @@ func shareObject(t *testing.T, c *harness.Cluster, ledger *harness.Ledger, other
 	harness.Eventually(t, syncTimeout, "the topics share an object", func(ctx context.Context) error {
 		attempts++
 		producer := fmt.Sprint("shared-", attempts)
-		c.ProduceN(ledger, harness.ProducerConfig{Name: producer, Partitions: 1}, 1)
+		c.ProduceN(ledger, harness.ProducerConfig{Name: producer, Partitions: 1}, 1) //nolint:contextcheck // it has its own timeout
 		if _, err := produce(ctx, c.Nodes[0], other, 0, marker, 0); err != nil {
 			return err
 		}
-		c.WaitUploaded(other, syncTimeout)
+		c.WaitUploaded(other, syncTimeout) //nolint:contextcheck // it has its own timeout
 		count, err := countObjectsWith(ctx, c, producer+"/", marker)
 		if err == nil && count == 0 {
 			err = fmt.Errorf("an upload has separated the records of attempt %d", attempts)
