@@ -68,13 +68,12 @@ func (u *undeletes) startProducer() (stop func()) {
 	require.NoError(c.t, err)
 	c.t.Cleanup(cl.Close)
 	number := int32(0)
-	stopWrites := c.loop(func(context.Context) error {
+	stopWrites := c.loop(func(ctx context.Context) error {
 		number++
 		for _, name := range trash.Names {
 			w := u.Begin(kafkaProducer, name, number%trash.Partitions)
-			cl.Produce(c.t.Context(), &kgo.Record{Topic: name, Partition: w.Partition, Value: []byte(w.Value)}, func(r *kgo.Record, err error) {
-				u.End(w, r.Offset, err)
-			})
+			record := &kgo.Record{Topic: name, Partition: w.Partition, Value: []byte(w.Value)}
+			cl.Produce(context.WithoutCancel(ctx), record, func(r *kgo.Record, err error) { u.End(w, r.Offset, err) })
 		}
 		return nil
 	})

@@ -29,8 +29,9 @@ import (
 
 // The names of the queue and of the consumer group, and the number of partitions of every topic.
 const (
-	Queue, Group = "trash-queue", "trash-group"
-	Partitions   = 2
+	Queue      = "trash-queue"
+	Group      = "trash-group"
+	Partitions = 2
 )
 
 const (
