@@ -113,6 +113,9 @@ func (a *Topics) DeleteTopicPermanently(
 	case !live && len(candidates) > 0:
 		err = reason.New(reason.TopicNotFound, "topic %q is already deleted; to end its undelete window, choose it with --id: %s",
 			r.GetName(), listCandidates(view, candidates)).With("topic", r.GetName())
+	case len(candidates) > 0: // Whoever wants the deleted records gone must not lose those of the successor instead.
+		err = reason.Invalid("id", "must be set, because topic %s exists and the trash has that name too: %s",
+			r.GetName(), listCandidates(view, append(candidates, t)))
 	case !live:
 		err = locate.TopicNotFound(r.GetName())
 	}
@@ -177,7 +180,8 @@ func listCandidates(view *fsm.View, topics []*fsm.Topic) string {
 		if t.Trashed() {
 			state = "deleted " + time.UnixMilli(t.Deletion.DeletedMs).UTC().Format(time.RFC3339)
 		}
-		texts[i] = fmt.Sprintf("%x (%s, partitions %d, uploaded bytes %d)", t.UUID[:shortIDBytes], state, t.NumPartitions(), view.SegmentBytes(t))
+		texts[i] = fmt.Sprintf("%x (%s, partitions %d, bytes uploaded so far %d)",
+			t.UUID[:shortIDBytes], state, t.NumPartitions(), view.SegmentBytes(t))
 	}
 	return listFirst(texts)
 }

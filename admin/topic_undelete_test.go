@@ -181,14 +181,12 @@ func TestPermanentDeletionChoosesItsTopic(t *testing.T) {
 	}
 	require.ErrorContains(t, destroy(""), "choose it with --id: "+idOf(trashed))
 	live := f.createT(t, 1)
-	require.NoError(t, destroy(""))
-	require.True(t, f.Meta.View().PartitionDeleted(live.PartitionIDs[0]))
-
-	f.createT(t, 1)
+	require.ErrorContains(t, destroy(""), "the trash has that name too")
 	require.NoError(t, destroy(idOf(trashed)))
 	require.Zero(t, f.Meta.View().NumTrashedTopics())
-	_, exists := f.Meta.View().Topic("t")
-	require.True(t, exists)
+	require.False(t, f.Meta.View().PartitionClosed(live.PartitionIDs[0]))
+	require.NoError(t, destroy(""))
+	require.True(t, f.Meta.View().PartitionDeleted(live.PartitionIDs[0]))
 }
 
 func TestDeletionWithoutAWindowIsPermanent(t *testing.T) {

@@ -97,7 +97,8 @@ type ReplacedTopic struct {
 	Offsets *int64
 }
 
-// PermanentDeletionOptions select the topic for [Admin.DeleteTopicPermanently]. The zero value selects the live topic.
+// PermanentDeletionOptions select the topic for [Admin.DeleteTopicPermanently]. The zero value selects the live topic,
+// unless the trash has that name too.
 type PermanentDeletionOptions struct {
 	// ID chooses among the live topic and the deleted topics of the name, like [UndeleteOptions.ID].
 	ID string

@@ -50,12 +50,13 @@ func (m *machine) trash(n byte) *metav1.Command {
 	return cmd
 }
 
-func (m *machine) undelete(n byte, name string) *metav1.Command {
-	return undeleteCommand(m.state.View(), storedTopic(m.state.View(), n), name)
+// undelete and expire return commands for the first topic.
+func (m *machine) undelete(name string) *metav1.Command {
+	return undeleteCommand(m.state.View(), storedTopic(m.state.View(), 1), name)
 }
 
-func (m *machine) expire(n byte) *metav1.Command {
-	return NewCommand(storedTopic(m.state.View(), n).DeleteCommand(trashedMs + windowMs))
+func (m *machine) expire() *metav1.Command {
+	return NewCommand(storedTopic(m.state.View(), 1).DeleteCommand(trashedMs + windowMs))
 }
 
 func newTrashMachine(t *testing.T) *machine {
@@ -84,14 +85,14 @@ func TestTrashedTopicIsHiddenButKeepsItsData(t *testing.T) {
 		require.Zero(t, v.ObjectDeadSinceMs("shared"))
 	}
 
-	m.mustApply(m.undelete(1, "orders"))
+	m.mustApply(m.undelete("orders"))
 	require.Equal(t, []string{"own", "shared", "late"}, objectsOf(partitionOf(t, m.state.View(), "orders", 0).Segments))
 	require.Equal(t, 2, m.state.View().ShardPartitions(0))
 }
 
 func TestDeletionIsPermanentBelowTheLevelOfTheTrash(t *testing.T) {
 	m := newMachine(t, initCluster(1), setLevel(FeatureLevelUndelete-1), createTopic(1, "orders", 1, nil))
-	restore := m.undelete(1, "orders")
+	restore := m.undelete("orders")
 	m.trash(1)
 	require.Len(t, m.state.View().DeletedTopics(), 1)
 	m.requireRejected(restore, reason.FeatureLevelTooLow, "restoring a deleted topic requires")
@@ -101,7 +102,7 @@ func TestExpiryDatesDeadBytesFromTheDeletion(t *testing.T) {
 	m := newTrashMachine(t)
 	m.trash(1)
 	m.mustApply(NewCommand(&metav1.TrimPartition{PartitionId: 2, LogStartOffset: 1, TimeMs: trashedMs + 1}))
-	m.mustApply(m.expire(1))
+	m.mustApply(m.expire())
 	require.EqualValues(t, trashedMs, m.state.View().ObjectDeadSinceMs("shared"))
 	require.Equal(t, []string{"own"}, slices.Collect(m.state.View().UnusedObjects()))
 }
@@ -114,7 +115,7 @@ func TestSealedHistoryIsReleasedOnlyAtTheExpiry(t *testing.T) {
 	refs := slices.Collect(m.state.View().References())
 	require.Len(t, refs, 1, "the janitor must still see the page")
 	require.Zero(t, refs[0].DeletedMs)
-	m.mustApply(m.expire(1))
+	m.mustApply(m.expire())
 	require.EqualValues(t, trashedMs, slices.Collect(m.state.View().References())[0].DeletedMs)
 }
 
@@ -122,7 +123,7 @@ func TestOnlyOneOfARestoreAndAnExpiryTakesEffect(t *testing.T) {
 	m := newTrashMachine(t)
 	deletion := m.trash(1)
 	m.mustApply(deletion) // a retry
-	restore, expiry := m.undelete(1, "orders"), m.expire(1)
+	restore, expiry := m.undelete("orders"), m.expire()
 	m.mustApply(restore)
 	m.requireRejected(expiry, reason.TopicNotFound, "has been restored since")
 	m.requireRejected(deletion, reason.TopicNotFound, "has been restored since")
@@ -130,25 +131,25 @@ func TestOnlyOneOfARestoreAndAnExpiryTakesEffect(t *testing.T) {
 	m.trash(1)
 	m.requireRejected(restore, reason.TopicNotFound, "already been restored")
 	m.requireRejected(expiry, reason.TopicNotFound, "has been restored since")
-	restore = m.undelete(1, "orders")
-	m.mustApply(m.expire(1))
+	restore = m.undelete("orders")
+	m.mustApply(m.expire())
 	m.requireRejected(restore, reason.TopicNotFound, "deleted permanently")
 }
 
 func TestReplacementKeepsTheSuccessorRestorable(t *testing.T) {
 	m := newTrashMachine(t)
 	m.trash(1)
-	early := m.undelete(1, "orders")
+	early := m.undelete("orders")
 	m.mustApply(createTopic(3, "orders", 1, configOf(protection)))
 	m.requireRejected(early, reason.TopicExists, "--replace")
-	m.requireRejected(m.undelete(1, "orders"), reason.TopicProtected, liftCommand)
+	m.requireRejected(m.undelete("orders"), reason.TopicProtected, liftCommand)
 	m.mustApply(alterOrders("", ConfigDeletionProtection))
-	permanent := m.undelete(1, "orders")
+	permanent := m.undelete("orders")
 	permanent.GetUndeleteTopic().Replace.ExpiresMs = 0
 	m.requireRejected(permanent, reason.InvalidField, "--undelete-window is 0")
 
 	m.mustApply(allocateIDs(10))
-	m.mustApply(m.undelete(1, "orders"))
+	m.mustApply(m.undelete("orders"))
 	v := m.state.View()
 	require.True(t, storedTopic(v, 3).Trashed())
 	require.Greater(t, storedTopic(v, 1).Incarnation(), storedTopic(v, 3).Incarnation())
@@ -170,7 +171,7 @@ func TestQueueResumesWithItsTopic(t *testing.T) {
 			p.state.view, _ = p.runRecovery(p.state.View())
 		}
 
-		p.mustApply(p.undelete(1, "renamed"))
+		p.mustApply(p.undelete("renamed"))
 		require.EqualValues(t, 7, p.queueStart(1).Offset)
 		require.Greater(t, p.queueStart(1).Generation, before.Generation)
 		g, _ := p.state.View().ShareGroup("q")
@@ -186,7 +187,7 @@ func TestQueueThatHasMovedOnStaysUnsubscribed(t *testing.T) {
 		for _, change := range changes {
 			p.mustApply(p.changeQueue(change))
 		}
-		p.mustApply(p.undelete(1, "jobs"))
+		p.mustApply(p.undelete("jobs"))
 		require.Zero(t, p.queueStart(1))
 	}
 }
@@ -220,7 +221,7 @@ func TestRecoveryKeepsADeletedTopicBesideItsNamesake(t *testing.T) {
 		require.Equal(t, []string{"jobs"}, report.Trashed)
 		require.Greater(t, storedTopic(v, 1).Deletion.ExpiresMs, int64(recoveredMs+windowMs), "the outage must not use up the window")
 		p.state.view = v
-		p.mustApply(p.undelete(1, "before"))
+		p.mustApply(p.undelete("before"))
 		require.Equal(t, []string{"old", "pending"}, objectsOf(partitionOf(t, p.state.View(), "before", 0).Segments))
 		require.Equal(t, []string{"new"}, objectsOf(partitionOf(t, p.state.View(), "jobs", 0).Segments))
 		require.EqualValues(t, 5, p.queueStart(1).Offset)
@@ -231,7 +232,7 @@ func TestRenamedTopicLeavesTheEpochsOfItsFormerName(t *testing.T) {
 	m := newTrashMachine(t)
 	m.trash(1)
 	m.mustApply(createTopic(3, "orders", 1, nil))
-	m.mustApply(m.undelete(1, "before"))
+	m.mustApply(m.undelete("before"))
 	v := m.state.View()
 	require.Greater(t, v.LeaderEpoch(partitionOf(t, v, "before", 0), 1), v.LeaderEpoch(partitionOf(t, v, "orders", 0), 1)+10*epochsPerMove)
 }
@@ -243,7 +244,7 @@ func TestReplacedTopicIsNotEvictedByItsOwnDeletion(t *testing.T) {
 	m.trash(1)
 	m.trash(3)
 	m.mustApply(createTopic(4, "orders", 2, nil))
-	m.mustApply(m.undelete(1, "orders"))
+	m.mustApply(m.undelete("orders"))
 	require.Equal(t, []*Topic{storedTopic(m.state.View(), 4)}, slices.Collect(m.state.View().Trash()))
 }
 

@@ -21,8 +21,8 @@ type PartitionRef struct {
 }
 
 // PartitionWithID is like Partition, but fails if the partition has a different id, which means that the topic was
-// recreated. An id of 0 matches any partition. Unless the id is known to be deleted permanently, this node may have missed
-// the creation or the restore of its topic, so PartitionWithID waits for a barrier before it fails.
+// recreated. An id of 0 matches any partition. Unless the id is known to be deleted permanently, this node may have
+// missed the creation or the restore of its topic, so PartitionWithID waits for a barrier before it fails.
 func (l *Locator) PartitionWithID(ctx context.Context, name string, number int32, id uint64) (PartitionRef, error) {
 	ref, err := l.Partition(ctx, name, number)
 	if err == nil && id != 0 && id != ref.Partition.ID && !l.meta.View().PartitionDeleted(id) {

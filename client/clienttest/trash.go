@@ -137,6 +137,10 @@ func (n *Node) DeleteTopicPermanently(
 	if err != nil {
 		return nil, err
 	}
+	if r.GetId() == "" && len(n.c.trashLocked(r.GetName())) > 0 {
+		const message = "id: must be set, because the trash has that name too"
+		return nil, Error(codes.InvalidArgument, streamhousev1.ErrorReason_ERROR_REASON_INVALID_FIELD, message, nil)
+	}
 	if err := live.checkUnprotected(); err != nil {
 		return nil, err
 	}

@@ -413,7 +413,7 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 		a.logf("topic %s was deleted and recreated; only the newer topic is recovered", name)
 	}
 	if len(j.Trashed) > 0 {
-		a.logf(`the trash is recovered too, with %s; "streamhouse topic list --deleted" shows them, also one that was restored after the backup`,
+		a.logf(`the trash has %s, which "streamhouse topic list --deleted" shows; a topic that was restored after the backup is there again`,
 			output.Count(len(j.Trashed), "deleted topic"))
 	}
 	for _, t := range j.Topics {

@@ -64,8 +64,9 @@ func TestPermanentDeletionAppliesOnlyToTheTopicOfItsPrompt(t *testing.T) {
 		code                  int
 		values, trash         string
 	}{
-		{prompt: live, answer: "no", code: exitFailed, values: "new\n", trash: firstTopicID},
-		{prompt: live, answer: "yes", meanwhile: []string{"undelete t --replace --execute"}, values: "old\n"},
+		{prompt: "the trash has 1 topic with the name", code: exitFailed, values: "new\n", trash: firstTopicID},
+		{prompt: live, answer: "no", code: exitFailed, values: "new\n"},
+		{prompt: live, answer: "yes", meanwhile: []string{"delete t", "create t"}},
 		{flags: "--id ABAB", prompt: trashed, answer: "yes", values: "new\n"},
 		{
 			flags: "--id abab", prompt: trashed, answer: "yes", meanwhile: []string{"undelete t --replace --execute"},
@@ -74,7 +75,9 @@ func TestPermanentDeletionAppliesOnlyToTheTopicOfItsPrompt(t *testing.T) {
 		{flags: "--id ffff", prompt: "--id ffff matches 0 deleted topics", code: exitFailed, values: "new\n", trash: firstTopicID},
 	} {
 		s := newShell(t)
-		s.replaceTopic()
+		if s.replaceTopic(); c.prompt == live {
+			require.Equal(t, exitOK, s.topic("delete t --permanent --yes --id "+firstTopicID).code)
+		}
 		tty, keyboard := openTerminal(t)
 		stderr := &promptWatcher{answer: func() {
 			for _, line := range c.meanwhile {

@@ -112,6 +112,6 @@ func (l *nameLookup) trashHint(ctx context.Context, n typedName) string {
 		return ""
 	}
 	latest := trash.Topics[0]
-	return fmt.Sprintf(`topic %s was deleted on %s; "streamhouse topic undelete %[1]s" restores it until %[3]s`,
-		latest.Name, shortTime(latest.Deleted), shortTime(latest.Expires))
+	return fmt.Sprintf("topic %s was deleted on %s; %s",
+		latest.Name, shortTime(latest.Deleted), restoreHint(latest.Name, latest.ID, latest.Expires))
 }

@@ -103,7 +103,7 @@ func TestErrorsPointToTheTrash(t *testing.T) {
 	for _, line := range []string{"topic describe orders", "produce orders", "consume orders", "group reset g --topic orders --to end"} {
 		r := s.run("", strings.Fields(line)...)
 		require.Equal(t, exitFailed, r.code, line)
-		require.Regexp(t, `\ntopic orders was deleted on .+; "streamhouse topic undelete orders" restores it until .+\n$`, r.stderr, line)
+		require.Regexp(t, `\ntopic orders was deleted on .+; "streamhouse topic undelete orders --id \w{8}" restores it until .+\n$`, r.stderr, line)
 	}
 	s.requireHints(map[string]string{
 		"topic undelete ordrs": "did you mean orders?", "topic delete ordrs --permanent --id 1234 --yes": "did you mean orders?",

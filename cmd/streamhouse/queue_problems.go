@@ -61,6 +61,7 @@ func dueTimeProblems(n int64) []string {
 func deletedTopicProblems(queue, topic string) []string {
 	return []string{
 		"the topic was deleted, together with any records that were unsettled",
+		fmt.Sprintf(`during the undelete window, "streamhouse topic undelete %s" restores it with those records`, topic),
 		fmt.Sprintf(`once it exists again, a worker adds it, and so does "streamhouse queue alter %s --add-topic %s"`, groupNameText(queue), topic),
 		fmt.Sprintf(`to forget it, run "streamhouse queue alter %s --remove-topic %s"`, groupNameText(queue), topic),
 	}

@@ -2,10 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
@@ -39,8 +39,9 @@ the trash for the node's --undelete-window, during which "topic undelete" restor
 command says when that window ends, or that the deletion is permanent.
 
 --permanent skips the window. With --id, it ends the window of a topic in the trash, and leaves
-a live topic of that name alone. This cannot be undone, so the command asks for confirmation on
-a terminal, and otherwise requires --yes.`,
+a live topic of that name alone. Without --id, it fails if the trash has a topic of that name.
+This cannot be undone, so the command asks for confirmation on a terminal, and otherwise
+requires --yes.`,
 		Example: `  streamhouse topic delete events
   streamhouse topic delete events --permanent
   streamhouse topic delete events --permanent --id 6f1c09d2 --yes`,
@@ -84,9 +85,15 @@ func (a *app) writeTopicDeletion(format output.Format, name string, d client.Top
 	if j.Permanent {
 		a.logf("deleted topic %s permanently; it cannot be restored", name)
 	} else {
-		a.logf(`deleted topic %s; "streamhouse topic undelete %[1]s" restores it until %s`, name, shortTime(d.Expires))
+		a.logf("deleted topic %s; %s", name, restoreHint(name, d.ID, d.Expires))
 	}
 	return nil
+}
+
+// restoreHint names the command that restores a topic. It has the ID, because the name may be in the trash several
+// times.
+func restoreHint(name string, id uuid.UUID, expires time.Time) string {
+	return fmt.Sprintf(`"streamhouse topic undelete %s --id %s" restores it until %s`, name, shortID(id), shortTime(expires))
 }
 
 // deleteTopicPermanently deletes the live topic of a name, or the one with an id in the trash. After a prompt, the
@@ -116,16 +123,17 @@ func (a *app) deleteTopicPermanently(ctx context.Context, c *connection, name, i
 
 // describeForDeletion finds the topic that "topic delete --permanent" selects, and describes it for the prompt.
 func describeForDeletion(ctx context.Context, admin *client.Admin, name, id string) (uuid.UUID, string, error) {
-	if id == "" {
-		t, err := admin.DescribeTopic(ctx, name)
-		if errors.Is(err, client.ErrTopicNotFound) {
-			err = fmt.Errorf("%w; a topic in the trash needs --id", err)
-		}
-		return t.ID, fmt.Sprintf("topic %s (%s, %s)", name, shortID(t.ID), output.Count(len(t.Partitions), "partition")), err
-	}
 	trash, err := admin.ListDeletedTopics(ctx, name)
 	if err != nil {
 		return uuid.Nil, "", err
+	}
+	if id == "" && len(trash.Topics) > 0 {
+		return uuid.Nil, "", fmt.Errorf("the trash has %s with the name %q; choose one with --id from %s, "+
+			"after deleting the live topic if you mean that one", output.Count(len(trash.Topics), "topic"), name, listDeletedCommand)
+	}
+	if id == "" {
+		t, err := admin.DescribeTopic(ctx, name)
+		return t.ID, fmt.Sprintf("topic %s (%s, %s)", name, shortID(t.ID), output.Count(len(t.Partitions), "partition")), err
 	}
 	found := slices.DeleteFunc(trash.Topics, func(t client.DeletedTopic) bool {
 		return !strings.HasPrefix(hexDigits(t.ID.String()), hexDigits(id))

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -53,11 +55,12 @@ If another topic has taken the name, restore the deleted one --as a new name, or
 other one, which then moves to the trash. Stop its consumers first. --replace only shows what it
 would do, until you add --execute.
 
-Retention resumes with the restore. If it would delete records immediately, the command fails
-and changes nothing. Keep the records with --config, or accept their deletion with --execute.`,
+Retention resumes with the restore. If the topic has spent more than half of its retention.ms in
+the trash, and would lose records, the command fails and changes nothing. Keep the records with
+--config, or accept their deletion with --execute.`,
 		Example: `  streamhouse topic undelete orders
   streamhouse topic undelete orders --id 6f1c09d2 --as orders-old --config retention.ms=30d
-  streamhouse topic undelete orders --replace --execute`,
+  streamhouse topic undelete orders --replace --id 6f1c09d2 --execute`,
 		Args: exactArgs("NAME"),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 			if err := checkTopicID(cmd, options.ID); err != nil {
@@ -84,7 +87,7 @@ and changes nothing. Keep the records with --config, or accept their deletion wi
 	return c.withFlags(cmd)
 }
 
-// undeleteTopic restores a topic. Unless execute is set, it does so only if a preview shows that nothing is lost.
+// undeleteTopic restores a topic. Unless execute is set, it does so only if a preview shows that little is lost.
 func (a *app) undeleteTopic(
 	ctx context.Context, admin *client.Admin, format output.Format, name string, options client.UndeleteOptions, execute bool,
 ) error {
@@ -95,7 +98,7 @@ func (a *app) undeleteTopic(
 		if err != nil {
 			return err
 		}
-		if options.DryRun || options.Replace || plan.ExpiringOffsets > 0 {
+		if options.DryRun || options.Replace || losesMostRecords(plan, options.Config) {
 			return a.writeRestorePreview(format, plan, options)
 		}
 		options.ID = plan.From.ID.String()
@@ -110,6 +113,16 @@ func (a *app) undeleteTopic(
 	return a.writeRestore(format, restored, true)
 }
 
+// losesMostRecords reports whether retention would defeat a restore. Any topic that has reached its retention loses the
+// records that expired while it was in the trash, which must not get in the way of an urgent repair.
+func losesMostRecords(plan client.RestoredTopic, set map[string]string) bool {
+	config := make(map[string]string)
+	maps.Copy(config, plan.From.Config)
+	maps.Copy(config, fsm.NormalizeConfig(set))
+	retentionMs := (&fsm.Topic{Config: config}).EffectiveConfig().RetentionMs
+	return plan.ExpiringOffsets > 0 && retentionMs != fsm.Unlimited && time.Since(plan.From.Deleted).Milliseconds() > retentionMs/2
+}
+
 func (a *app) writeRestorePreview(format output.Format, plan client.RestoredTopic, options client.UndeleteOptions) error {
 	if err := a.writeRestore(format, plan, false); err != nil {
 		return err
@@ -118,7 +131,7 @@ func (a *app) writeRestorePreview(format output.Format, plan client.RestoredTopi
 	case options.DryRun:
 		a.logf("nothing was changed")
 	case options.Replace:
-		a.logf("nothing was changed; add --execute")
+		a.logf("nothing was changed; add --id %s --execute", shortID(plan.From.ID)) // Without the ID, a repetition would swap them back.
 	default: // The user expects a restore, so this must not look like success.
 		return errors.New("nothing was restored, because retention would delete records; " +
 			"add --config to keep them, or --execute to accept their deletion")

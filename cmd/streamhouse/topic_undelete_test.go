@@ -49,10 +49,11 @@ func TestUndeleteRestoresRecordsOffsetsAndQueues(t *testing.T) {
 		s.ok("", "group", "reset", group, "--topic", "t", "--to", "1", "--execute")
 	}
 	s.ok("", "queue", "create", "mail", "--topic", "t")
-	require.Regexp(t, `\ndeleted topic t; "streamhouse topic undelete t" restores it until `+anyShortTime+`\n$`, s.topic("delete t").stderr)
+	const hint = `"streamhouse topic undelete t --id abababab" restores it until `
+	require.Regexp(t, `\ndeleted topic t; `+hint+anyShortTime+`\n$`, s.topic("delete t").stderr)
 	require.Regexp(t, `^TOPIC +ID +DELETED +BY +PARTITIONS +SIZE +EXPIRES\nt +abababab +`+anyShortTime+` +anonymous +1 +2 B +in \w+\n$`,
 		s.topic("list --deleted").stdout)
-	require.Contains(t, s.topic("describe t").stderr, `"streamhouse topic undelete t" restores it`)
+	require.Contains(t, s.topic("describe t").stderr, hint)
 
 	const restored = " t (abababab): 1 partition, 2 B, groups audit and billing, queue mail\n"
 	require.Equal(t, "would restore"+restored, s.topic("undelete t --dry-run").stdout)
@@ -70,10 +71,11 @@ func TestUndeleteReplacesATopicOnlyWithExecute(t *testing.T) {
 	require.Equal(t, exitOK, r.code)
 	require.Regexp(t, `^would restore t \(abababab\): 2 partitions, 3 B\n`+
 		`would delete the current t \(1 partition, 1 offset\), which stays restorable until `+anyShortTime+`\n$`, r.stdout)
-	require.Contains(t, r.stderr, "nothing was changed; add --execute\n")
+	require.Contains(t, r.stderr, "nothing was changed; add --id abababab --execute\n")
 	require.Equal(t, "new\n", s.values("t"))
 
-	require.Contains(t, s.topic("undelete t --replace --execute").stdout, "\ndeleted the previous t ")
+	require.Contains(t, s.topic("undelete t --replace --id abababab --execute").stdout, "\ndeleted the previous t ")
+	require.Equal(t, exitFailed, s.topic("undelete t --replace --id abababab --execute").code, "a repetition must not swap them back")
 	require.Equal(t, "old\n", s.values("t"))
 	require.Contains(t, s.topic("undelete t --as interim --config retention.ms=-1").stdout, "restored t (abababac) as interim: ")
 	require.Equal(t, "new\n", s.values("interim"))
@@ -98,7 +100,7 @@ func (n expiringNode) UndeleteTopic(
 ) (*streamhousev1.UndeleteTopicResponse, error) {
 	res, err := n.Node.UndeleteTopic(ctx, r)
 	if err == nil && len(r.GetSetConfig()) == 0 {
-		res.ExpiringOffsets = 18400
+		res.ExpiringOffsets, res.Topic.DeletedMs = 18400, time.Now().Add(-time.Hour).UnixMilli()
 	}
 	return res, err
 }
@@ -113,7 +115,12 @@ func TestUndeleteStopsBeforeRetentionDeletesRecords(t *testing.T) {
 	t.Cleanup(server.Stop)
 	s.flags = []string{"--addr", l.Addr().String()}
 
-	for flags, want := range map[string]string{"--execute": "\nretention now deletes 18400 offsets\n$", "--config retention.ms=-1": "0 B\n$"} {
+	const deletes = "\nretention now deletes 18400 offsets\n$"
+	s.ok("", "topic", "delete", "t")
+	require.Regexp(t, deletes, s.topic("undelete t").stdout, "every topic that has reached its retention loses a few records")
+
+	for flags, want := range map[string]string{"--execute": deletes, "--config retention.ms=-1": "0 B\n$"} {
+		s.ok("", "topic", "alter", "t", "--config", "retention.ms=1")
 		s.ok("", "topic", "delete", "t")
 		r := s.topic("undelete t")
 		require.Equal(t, exitFailed, r.code)
@@ -143,6 +150,7 @@ func TestReplaceWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 func TestPermanentDeletionSelectsOneTopic(t *testing.T) {
 	s := newShell(t)
 	s.replaceTopic()
+	require.Contains(t, s.topic("delete t --permanent --yes").stderr, "the trash has that name too")
 	require.Contains(t, s.topic("delete t --permanent --yes --id "+secondTopicID).stderr, "TOPIC_NOT_FOUND", "--id spares a live topic")
 	require.Contains(t, s.topic("delete t --permanent --yes --id "+firstTopicID).stderr, "deleted topic t permanently")
 	require.Equal(t, "new\n", s.values("t"))

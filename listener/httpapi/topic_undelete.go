@@ -60,7 +60,7 @@ type ReplacedTopic struct {
 
 // PermanentDeletion selects a live topic, or one in the trash.
 type PermanentDeletion struct {
-	ID          string `json:"id,omitzero" example:"6f1c09d2" doc:"Chooses among the live topic and the deleted topics of the name. It is the topic's uuid, or at least its first four digits. Without it, the request applies to the live topic."`
+	ID          string `json:"id,omitzero" example:"6f1c09d2" doc:"Chooses among the live topic and the deleted topics of the name. It is the topic's uuid, or at least its first four digits. Without it, the request applies to the live topic, and fails if the trash has that name too."`
 	DeletedOnly bool   `json:"deleted_only,omitzero" doc:"Require the topic to be in the trash, which spares one that has been restored since it was listed. It requires id."`
 }
 

@@ -539,7 +539,7 @@ type DeleteTopicPermanentlyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Chooses among the live topic and the deleted topics of that name, like UndeleteTopicRequest.id. Without it, the
-	// request applies to the live topic.
+	// request applies to the live topic, and fails with INVALID_FIELD if the trash has that name too.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// True requires the topic to be in the trash, which spares one that has been restored since the caller listed it. It
 	// requires an id.

@@ -43,8 +43,8 @@ export function Drops({ queue }: { queue: Queue }): VNode {
           <strong>
             The topic <Text>{topic}</Text> was deleted,
           </strong>{" "}
-          together with any records that were unsettled. Once it exists again, a worker adds it to the queue. To forget
-          it, use <code>streamhouse queue alter --remove-topic</code>.
+          together with any records that were unsettled, unless it is restored. Once it exists again, a worker adds it
+          to the queue. To forget it, use <code>streamhouse queue alter --remove-topic</code>.
         </p>
       ))}
     </>

@@ -10,18 +10,16 @@ import { useCan } from "../../session";
 
 export function DeleteTopic({ topic }: { topic: Topic }): VNode {
   const params = { path: { topic: topic.name } };
-  const remove = (permanent: boolean): Promise<unknown> =>
+  const remove = (permanent: boolean, id: string): Promise<unknown> =>
     permanent
-      ? request((signal) =>
-          api.POST("/topics/{topic}/delete-permanently", { params, body: { id: topic.uuid }, signal }),
-        )
+      ? request((signal) => api.POST("/topics/{topic}/delete-permanently", { params, body: { id }, signal }))
       : request((signal) => api.DELETE("/topics/{topic}", { params, signal }));
   return (
     <Action
       label="Delete topic"
       confirmName={topic.name}
       disabled={topic.protected ? "The topic is protected by the config deletion.protection.enable." : undefined}
-      run={(values) => remove(values.checked("permanent"))}
+      run={(values) => remove(values.checked("permanent"), values.text("uuid"))}
       onDone={() => navigate(href(["topics"]), "replace")}
     >
       <Consequences topic={topic} />
@@ -31,6 +29,8 @@ export function DeleteTopic({ topic }: { topic: Topic }): VNode {
 
 function Consequences({ topic }: { topic: Topic }): VNode {
   const [skipWindow, setSkipWindow] = useState(false);
+  // The page keeps polling, and a restore may replace the topic while the dialog is open.
+  const [uuid] = useState(topic.uuid);
   const isAdmin = useCan("alter_cluster");
   const hasWindow = topic.undelete_window_ms > 0;
   return (
@@ -49,6 +49,7 @@ function Consequences({ topic }: { topic: Topic }): VNode {
           The deletion is permanent, and cannot be undone.
         </p>
       )}
+      <input type="hidden" name="uuid" value={uuid} />
       {hasWindow && isAdmin && <Checkbox label="Delete it permanently" name="permanent" onChange={setSkipWindow} />}
     </>
   );
