@@ -199,3 +199,16 @@ func TestDeletionWithoutAWindowIsPermanent(t *testing.T) {
 		require.True(t, f.Meta.View().PartitionDeleted(topic.PartitionIDs[0]))
 	}
 }
+
+// A request can find a topic, and describe it only after its deletion. A trashed partition can move, and a restore
+// raises its epoch, so the former name would report epochs that its next topic does not reach.
+func TestTopicThatLostItsNameIsDescribedWithoutPartitions(t *testing.T) {
+	f, found := newTrashFixture(t)
+	require.Empty(t, f.Topics.topicInfo(t.Context(), found).Partitions)
+
+	_, err := f.UndeleteTopic(t.Context(), &streamhousev1.UndeleteTopicRequest{Name: "t", NewName: "other"})
+	require.NoError(t, err)
+	require.Empty(t, f.Topics.topicInfo(t.Context(), found).Partitions)
+	restored, _ := f.Meta.View().Topic("other")
+	require.Len(t, f.Topics.topicInfo(t.Context(), restored).Partitions, 2)
+}

@@ -61,6 +61,11 @@ func leaderEpoch(view *fsm.View, p *fsm.Partition, leader routing.LeaderInfo) in
 // describePartitions describes a topic's partitions except for their leaders, and adds their shards to leaders.
 func describePartitions(view *fsm.View, t *fsm.Topic, leaders map[uint32]*routing.LeaderInfo) *TopicInfo {
 	out := &TopicInfo{Topic: t, Partitions: make([]PartitionInfo, 0, len(t.PartitionIDs))}
+	// The caller may have found the topic in an earlier view. If it has lost its name since, the epochs of its partitions
+	// can have risen above those that the next topic of that name will have.
+	if current, ok := view.TopicByUUID(t.UUID); !ok || current.RestoreID != t.RestoreID {
+		return out
+	}
 	for p := range PartitionsOf(view, t.PartitionIDs) {
 		if leaders[p.Shard] == nil {
 			leaders[p.Shard] = new(routing.LeaderInfo)

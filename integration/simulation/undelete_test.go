@@ -18,7 +18,9 @@ var undeleteFamily = seedFamily{
 }
 
 // undeleteRegressionSeeds is like regressionSeeds, for undelete runs.
-var undeleteRegressionSeeds = map[uint64]string{}
+var undeleteRegressionSeeds = map[uint64]string{
+	330: "a slow Metadata request reported the epochs of partitions that had moved in the trash, which the next topic of the name fell below",
+}
 
 var minUndeleteCoverage = coverageLimits{
 	{trash.AcknowledgedWrites, 25},
