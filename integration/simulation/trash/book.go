@@ -228,6 +228,9 @@ func (b *book) candidates(w *Write) (ids []ID) {
 
 // addRead records the values that a partition had from its start to its end.
 func (b *book) addRead(id ID, partition int32, during interval, values []string) {
+	if b.mayBeDropped(id) {
+		return
+	}
 	l := &b.topic(id).logs[partition]
 	for offset, v := range values {
 		if offset == len(l.values) {
@@ -242,6 +245,12 @@ func (b *book) addRead(id ID, partition int32, during interval, values []string)
 		b.report(history.NotRestored, id, partition, "it had %d records at %s, and now has %d", earlier.records, clock(earlier.end), len(values))
 	}
 	l.reads = append(l.reads, read{during, len(values)})
+}
+
+// mayBeDropped reports whether the shards may have dropped a topic. A node with stale metadata then finds it empty.
+func (b *book) mayBeDropped(id ID) bool {
+	t := b.topic(id)
+	return !t.goneAt.IsZero() || t.permanent && !b.cfg.Watched
 }
 
 // precedes reports whether a read must reflect an earlier operation.

@@ -293,7 +293,9 @@ func (w *Workload) fetchOffset(ctx context.Context, n node, t *streamhousev1.Top
 	}
 	w.update(func(b *book) {
 		at := location{ID(t.GetUuid()), p.GetPartition(), offset}
-		b.fetches = append(b.fetches, fetch{during, at, t.GetName(), b.topic(at.id).logs[at.partition].commits})
+		if !b.mayBeDropped(at.id) {
+			b.fetches = append(b.fetches, fetch{during, at, t.GetName(), b.topic(at.id).logs[at.partition].commits})
+		}
 	})
 	return nil
 }
