@@ -92,7 +92,7 @@ func (a *Groups) latestChange(ctx context.Context, name string) (*streamhousev1.
 	switch {
 	case err != nil && reason.Of(err).Reason != reason.NothingToUndo:
 		return nil, err
-	case err != nil || len(plan.Changes) == 0:
+	case len(plan.Changes) == 0:
 		return nil, nil
 	default:
 		return groupChangeToProto(plan.Changes[0]), nil

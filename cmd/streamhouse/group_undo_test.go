@@ -26,7 +26,7 @@ func (s *shell) runLine(stdin, line string) result { return s.run(stdin, strings
 
 func (s *shell) requireOffsets(group string, inT, inU int64) {
 	s.t.Helper()
-	require.EqualValues(s.t, []int64{inT, inU}, []int64{s.cluster.Offset(group, "t", 0), s.cluster.Offset(group, "u", 0)})
+	require.Equal(s.t, []int64{inT, inU}, []int64{s.cluster.Offset(group, "t", 0), s.cluster.Offset(group, "u", 0)})
 }
 
 func TestGroupUndo(t *testing.T) {

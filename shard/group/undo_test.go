@@ -117,6 +117,7 @@ func (f *undoFixture) requireNothingToUndo(message string) {
 
 func TestProgressWithoutMembershipSavesNothing(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		for i := range int64(20) {
 			f.advance(positions{1: i, 2: i / 2})
 		}
@@ -138,6 +139,7 @@ func TestProgressDoesNotPushOutSavedOffsets(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testUndo(t, func(t *testing.T, f *undoFixture) {
+				t.Helper()
 				f.advance(positions{1: 100, 2: 200})
 				require.True(t, f.send(tt.fromTool, positions{1: tt.mistake, 2: tt.mistake}))
 				bytes := f.registry.SavedBytes()
@@ -153,6 +155,7 @@ func TestProgressDoesNotPushOutSavedOffsets(t *testing.T) {
 
 func TestAnyCommitOverTheOffsetsOfMembersIsAReset(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.consume(positions{1: 10, 2: 20})()
 		require.True(t, f.send(false, positions{1: 50}))
 		require.True(t, f.send(false, positions{2: 50}))
@@ -169,6 +172,7 @@ func TestAnyCommitOverTheOffsetsOfMembersIsAReset(t *testing.T) {
 
 func TestRequestsForOtherPartitionsJoinAChange(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.advance(positions{1: 1, 2: 2, 3: 3})
 		f.reset(positions{1: 10})
 		f.wait(joinIntervalMs * time.Millisecond)
@@ -182,6 +186,7 @@ func TestRequestsForOtherPartitionsJoinAChange(t *testing.T) {
 
 func TestRepeatedResetsKeepTheOldestOffsets(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.advance(positions{1: 1, 2: 2})
 		f.reset(positions{1: 5})
 		for i := range int64(3 * maxSavedChanges) {
@@ -197,6 +202,7 @@ func TestRepeatedResetsKeepTheOldestOffsets(t *testing.T) {
 
 func TestUndoOfDeletions(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.consume(positions{1: 10, 2: 20})()
 		require.NoError(t, f.DeleteOffsets(t.Context(), "g", []uint64{2, 3}))
 		require.Equal(t, []UndoMove{{PartitionID: 2, From: -1, To: 20, Saved: 20}}, f.plan(0).Moves)
@@ -213,6 +219,7 @@ func TestUndoOfDeletions(t *testing.T) {
 
 func TestRejectedUndoChangesNothing(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.advance(positions{1: 1})
 		f.reset(positions{1: 2})
 		stale := f.plan(0)
@@ -267,6 +274,7 @@ func TestNothingIsSavedWithoutAWindowOrTheFeatureLevel(t *testing.T) {
 
 func TestSavedOffsetsMoveWithTheirSlotAndGoWithTheirTopic(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.advance(positions{1: 1, 2: 2, 3: 3})
 		f.deleteGroup()
 		part, source := hosted.NewPart(nil, []uint32{fsm.SlotOf("g")}), f.registry
@@ -309,6 +317,7 @@ func TestFullShardEvictsTheOldestSavedOffsets(t *testing.T) {
 func TestUndoRestoresEveryEarlierState(t *testing.T) {
 	for seed := range uint64(30) {
 		testUndo(t, func(t *testing.T, f *undoFixture) {
+			t.Helper()
 			random := rand.New(rand.NewPCG(seed, 0))
 			before := make(map[uint32]positions)
 			for step := range int64(30) {
