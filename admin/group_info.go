@@ -165,8 +165,8 @@ func (a *Groups) groupWithoutLag(ctx context.Context, name string) (*GroupInfo, 
 	if err != nil {
 		return nil, err
 	}
-	if g.Undoable, err = a.latestChange(ctx, name); err != nil {
-		return nil, err
+	if g.LatestChange != nil {
+		g.Undoable = groupChangeToProto(*g.LatestChange)
 	}
 	g.NamedState = a.FilterTopics(ctx, g.NamedState)
 	g.Partitions = a.groupPartitions(ctx, &g.NamedState, offsets)

@@ -68,10 +68,11 @@ func (a *Groups) planUndo(ctx context.Context, op access.Operation, name string,
 func (a *Groups) authorizeUndo(ctx context.Context, plan group.UndoPlan) error {
 	view := a.meta.View()
 	for _, m := range plan.Moves {
-		topic, _, ok := view.PartitionName(m.PartitionID)
+		p, ok := view.Partition(m.PartitionID)
 		if !ok {
 			continue
 		}
+		topic := view.TopicOf(p).Name // a topic in the trash counts too, because its offsets return with it
 		err := a.auth.Authorize(ctx, access.Read, access.Topic(topic))
 		if err != nil && a.locator.IsHidden(ctx, access.Topic(topic)) { // the request did not name the topic, so the error must not
 			return reason.New(reason.PermissionDenied, "the undo changes the offsets of a topic that the caller may not read")
@@ -80,23 +81,6 @@ func (a *Groups) authorizeUndo(ctx context.Context, plan group.UndoPlan) error {
 		}
 	}
 	return nil
-}
-
-// latestChange returns the change that an undo would revert, or nil if there is none.
-func (a *Groups) latestChange(ctx context.Context, name string) (*streamhousev1.GroupChange, error) {
-	var plan group.UndoPlan
-	var err error
-	if a.meta.View().FeatureLevel() >= fsm.FeatureLevelUndelete {
-		plan, err = a.broker.PlanUndo(ctx, name, 0)
-	}
-	switch {
-	case err != nil && reason.Of(err).Reason != reason.NothingToUndo:
-		return nil, err
-	case len(plan.Changes) == 0:
-		return nil, nil
-	default:
-		return groupChangeToProto(plan.Changes[0]), nil
-	}
 }
 
 func groupChangeToProto(c group.Change) *streamhousev1.GroupChange {

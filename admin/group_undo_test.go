@@ -2,6 +2,8 @@ package admin
 
 import (
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -26,6 +28,7 @@ type groupUndoFixture struct {
 	t      *testing.T
 	name   string
 	events events.Log
+	log    strings.Builder
 }
 
 // newGroupUndoFixture names a group that the given shard coordinates. Another node leads shard 1.
@@ -35,7 +38,7 @@ func newGroupUndoFixture(t *testing.T, shard uint32) *groupUndoFixture {
 	f.Meta.FinishUpgrade(t)
 	b, err := broker.New(broker.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
-		Auth: auth.New(auth.Config{Metadata: f.Meta, Events: &f.events}),
+		Auth: auth.New(auth.Config{Metadata: f.Meta, Events: &f.events, Audit: slog.New(slog.NewTextHandler(&f.log, nil))}),
 	})
 	require.NoError(t, err)
 	a, err := New(Config{NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Status: f.Status, Broker: b})
@@ -120,6 +123,47 @@ func TestUndoSkipsToTheLogStartAndHidesTheTrash(t *testing.T) {
 	p := res.GetPlan().GetPartitions()[0]
 	require.Equal(t, []int64{3, 2, 1}, []int64{p.GetFromOffset(), p.GetToOffset(), p.GetSavedOffset()})
 	require.Equal(t, []int64{2, 1}, f.offsets(), "the offset in the trash returns with its topic")
+	require.Contains(t, f.log.String(), `previous="t/0=3 u(deleted)/0=3"`)
+}
+
+func (f *groupUndoFixture) commitAs(by group.Committer, topic string, offset int64) error {
+	return f.broker.CommitOffsets(f.t.Context(), &broker.OffsetCommit{Group: f.name, Member: by, Topics: []broker.TopicCommit{
+		{Topic: topic, Partitions: []broker.PartitionCommit{{Offset: group.Offset{Offset: offset}}}},
+	}})
+}
+
+func TestRepeatedResetsOfTheSamePartitionsAreSummarized(t *testing.T) {
+	f := newGroupUndoFixture(t, 1)
+	require.NoError(t, f.commitAs(group.Committer{}, "u", 2))
+	for range 10 {
+		require.NoError(t, f.commitAs(group.Committer{}, "t", 3))
+		require.NoError(t, f.commitAs(group.Committer{}, "t", 0))
+	}
+	require.Len(t, f.events.Events(), 2)
+	require.Equal(t, 3, strings.Count(f.log.String(), "reset offsets"))
+	require.NoError(t, f.commitAs(group.Committer{}, "u", 0))
+	require.Contains(t, f.log.String(), `previous="u/0=2"`)
+}
+
+func TestCommitWithoutAMemberIDCannotAvoidTheTrace(t *testing.T) {
+	f := newGroupUndoFixture(t, 1)
+	require.NoError(t, f.commitAs(group.Committer{}, "t", 3))
+	brokertest.RequireReason(t, reason.InvalidField, f.commitAs(group.Committer{Sequence: 1}, "t", 0))
+	require.NoError(t, f.commitAs(group.Committer{Epoch: 1}, "t", 0))
+	require.Contains(t, f.log.String(), `previous="t/0=3"`)
+	require.NoError(t, errorOf(f.undo()))
+	require.Equal(t, []int64{3}, f.offsets())
+}
+
+func TestDescribeReportsTheLatestChangeWithoutPlanningAnUndo(t *testing.T) {
+	f := newGroupUndoFixture(t, 1)
+	require.NoError(t, f.commit(true, 1, 1))
+	require.NoError(t, f.commit(true, 2, 2))
+	res, err := f.DescribeGroup(t.Context(), &streamhousev1.DescribeGroupRequest{Group: f.name})
+	require.NoError(t, err)
+	require.EqualValues(t, 2, res.GetUndoable().GetId())
+	require.Positive(t, f.Peers["n2"].Count("GetGroups"))
+	require.Zero(t, f.Peers["n2"].Count("UndoGroup"))
 }
 
 func TestUndoNeedsItsFeatureLevel(t *testing.T) {

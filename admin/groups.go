@@ -153,8 +153,10 @@ func (a *Groups) groupNotFound(ctx context.Context, name string) error {
 		return err
 	}
 	hint := ""
-	if change, _ := a.latestChange(ctx, name); change != nil { // the group is missing whether or not this query succeeds
-		hint = `; "streamhouse group undo" can restore the offsets that it had`
+	if view.FeatureLevel() >= fsm.FeatureLevelUndelete {
+		if _, err := a.broker.PlanUndo(ctx, name, 0); err == nil { // the group is missing whether or not this query succeeds
+			hint = `; "streamhouse group undo" can restore the offsets that it had`
+		}
 	}
 	return reason.New(reason.GroupNotFound, "consumer group %q does not exist: it has no members and no committed offsets%s", name, hint)
 }

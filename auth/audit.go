@@ -154,6 +154,7 @@ type changeLine struct {
 	err              error
 	unknown          bool // the outcome of a destructive change is unknown
 	count            int  // the number of changes in a summary, or 0
+	part             int  // the number of the line, if the previous value needs several
 	// optional is set if CheckAudit does not guard the change. Its request must then not wait for the output either.
 	optional bool
 }
@@ -169,6 +170,9 @@ func (a *audit) writeChange(ctx context.Context, l changeLine) {
 	}
 	if l.previous != "" {
 		attrs = append(attrs, "previous", l.previous)
+	}
+	if l.part > 1 {
+		attrs = append(attrs, "previous_part", l.part)
 	}
 	if l.count > 0 {
 		attrs = append(attrs, "count", l.count)

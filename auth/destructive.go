@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	// maxLoggedPreviousBytes limits a previous value in the log. It is enough for several hundred offsets.
+	// maxLoggedPreviousBytes limits a previous value in one line of the log. It is enough for several hundred offsets.
 	maxLoggedPreviousBytes = 8 << 10
+	// maxLoggedParts limits the lines that a previous value is split into.
+	maxLoggedParts = 32
 	// maxEventPartBytes limits the change and the previous value in an event.
 	maxEventPartBytes = 360
 	// maxEventTopics limits the other topics that an event remembers. An event about more of them is only for callers
@@ -78,9 +80,21 @@ func (a *Authorizer) auditDestructive(ctx context.Context, s *access.State, err 
 	l.previous, l.unknown = clip(d.Previous+d.Detail, maxLoggedPreviousBytes), err != nil
 	l.optional = s.Mode() == access.Off && !d.security
 	if d.Series == "" || !a.audit.series.absorb(l, d) {
-		a.audit.writeChange(ctx, l)
+		a.audit.writeParts(ctx, l, d.Previous+d.Detail)
 	}
 	a.cfg.Events.Record(d.event(l, a.cfg.NodeID))
+}
+
+// writeParts writes a line, and repeats it with the next part of a previous value that is too long for one line.
+func (a *audit) writeParts(ctx context.Context, l changeLine, previous string) {
+	for l.part = 1; l.part <= maxLoggedParts; l.part++ {
+		l.previous = clip(previous, maxLoggedPreviousBytes)
+		a.writeChange(ctx, l)
+		if len(previous) <= maxLoggedPreviousBytes {
+			return
+		}
+		previous = previous[len(strings.TrimSuffix(l.previous, "[...]")):]
+	}
 }
 
 // event returns the event for a line. It omits the error, which may name resources that its reader may not describe.

@@ -103,7 +103,32 @@ func TestClientsTextIsShortAndPrintable(t *testing.T) {
 	require.True(t, strings.HasSuffix(f.lastEvent().Message, "=123456 [...]. Node n1 served the request."), f.lastEvent().Message)
 	require.Contains(t, f.log.String(), "t/500=123456 ")
 	require.Contains(t, f.log.String(), `=123456 [...]"`)
-	require.Less(t, f.log.Len(), 2*maxLoggedPreviousBytes)
+	for line := range strings.Lines(f.log.String()) {
+		require.Less(t, len(line), 2*maxLoggedPreviousBytes)
+	}
+}
+
+func TestLongPreviousValueContinuesOnFurtherLines(t *testing.T) {
+	f := newEventFixture(t, access.Off)
+	var offsets, logged []string
+	for i := range 5000 {
+		offsets = append(offsets, fmt.Sprintf("t/%d=123456", i))
+	}
+	d := Destructive{Resource: access.Group("g"), Previous: strings.Join(offsets, " ")}
+	require.NoError(t, f.AuditDestructive(f.root(), nil, d, "delete group g"))
+	for line := range strings.Lines(f.log.String()) {
+		_, value, _ := strings.Cut(line, `previous="`)
+		value, _, _ = strings.Cut(value, `"`)
+		logged = append(logged, strings.Fields(strings.TrimSuffix(value, "[...]"))...)
+	}
+	require.Equal(t, offsets, logged)
+	require.Contains(t, f.log.String(), " previous_part=2\n")
+	require.Len(t, f.cfg.Events.Events(), 1)
+
+	f.log.Reset()
+	d.Previous = strings.Repeat(d.Previous, 10)
+	require.NoError(t, f.AuditDestructive(f.root(), nil, d, "delete group g"))
+	require.Equal(t, maxLoggedParts, f.lines())
 }
 
 func TestCallerName(t *testing.T) {

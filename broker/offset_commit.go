@@ -198,7 +198,7 @@ func (b *Broker) forwardCommit(ctx context.Context, c *OffsetCommit, offsets []g
 	}
 	// A commit whose outcome is unknown is not retried, because the retry could overwrite a newer commit.
 	call := routing.Call{Shard: number, Locate: routing.GroupShard(c.Group)}
-	if c.Member != (group.Committer{}) {
+	if !c.Member.IsExternal() {
 		return b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) error {
 			return t.CommitOffsets(ctx, c.Group, c.Member, offsets)
 		})

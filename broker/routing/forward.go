@@ -16,6 +16,8 @@ type KafkaRequest struct {
 	// User is the user that the forwarding node has authenticated, or empty for an anonymous client. Host is the
 	// client's host.
 	User, Host string
+	// FromAdminClient is set if the forwarding node has recognized the client as Java's Admin.
+	FromAdminClient bool
 }
 
 // ForwardKafka sends a request to another node, and returns the body of the response.
@@ -26,6 +28,7 @@ func (r *Router) ForwardKafka(ctx context.Context, nodeID string, k KafkaRequest
 	}
 	res, err := call(ctx, &nodev1.ForwardKafkaRequest{
 		Key: int32(k.Key), Version: int32(k.Version), Body: k.Body, ClientId: []byte(k.ClientID), Listener: k.Listener, User: k.User, Host: k.Host,
+		FromAdminClient: k.FromAdminClient,
 	}, client.ForwardKafka)
 	return res.GetBody(), err
 }
@@ -38,6 +41,7 @@ func (s *service) ForwardKafka(ctx context.Context, req *nodev1.ForwardKafkaRequ
 	body, err := s.cfg.ServeKafka(ctx, KafkaRequest{
 		Key: int16(req.GetKey()), Version: int16(req.GetVersion()), Body: req.GetBody(),
 		ClientID: string(req.GetClientId()), Listener: req.GetListener(), User: req.GetUser(), Host: req.GetHost(),
+		FromAdminClient: req.GetFromAdminClient(),
 	})
 	return &nodev1.ForwardKafkaResponse{Body: body}, err
 }

@@ -40,7 +40,11 @@ func (t Target) Groups(ctx context.Context, names []string) ([]group.NamedState,
 	if err != nil {
 		return nil, err
 	}
-	return group.DecodeStates(res.GetGroups())
+	groups, err := group.DecodeStates(res.GetGroups())
+	if len(groups) == 1 && res.GetLatestChange() != nil {
+		groups[0].LatestChange = new(group.ChangeFromProto(res.GetLatestChange()))
+	}
+	return groups, err
 }
 
 // GetGroups implements nodev1.NodeServiceServer.
@@ -54,7 +58,11 @@ func (s *service) GetGroups(ctx context.Context, req *nodev1.GetGroupsRequest) (
 		return nil, err
 	}
 	data, err := group.EncodeStates(groups)
-	return &nodev1.GetGroupsResponse{Groups: data}, err
+	res := &nodev1.GetGroupsResponse{Groups: data}
+	if len(groups) == 1 && groups[0].LatestChange != nil {
+		res.LatestChange = groups[0].LatestChange.Proto()
+	}
+	return res, err
 }
 
 // MirroredGroups returns the groups that the patterns of a mirror select.

@@ -31,12 +31,12 @@ func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRe
 	if err != nil {
 		return nil, err
 	}
-	if req.GetMemberId() == "" && req.GetCommitSequence() == 0 {
+	committer := group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()}
+	if committer.IsExternal() {
 		commit := group.ExternalCommit{Offsets: offsetsFromProto(req.GetOffsets()), Reset: req.GetIsReset()}
 		previous, err := local.GroupCoordinator().CommitExternal(ctx, req.GetGroup(), commit)
 		return &nodev1.CommitOffsetsResponse{Previous: offsetsToProto(previous)}, err
 	}
-	committer := group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()}
 	return &nodev1.CommitOffsetsResponse{}, local.GroupCoordinator().CommitOffsets(ctx, req.GetGroup(), committer, offsetsFromProto(req.GetOffsets()))
 }
 

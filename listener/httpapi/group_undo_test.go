@@ -43,5 +43,7 @@ func TestUndoNeedsPermissionsOnItsTopics(t *testing.T) {
 	r := f.do(http.MethodPost, "/groups/g/undo", "{}")
 	r.requireError(http.StatusForbidden, "PERMISSION_DENIED")
 	require.NotContains(t, r.body, "secret")
+	f.Meta.TrashTopic(t, "secret")
+	f.do(http.MethodPost, "/groups/g/undo", "{}").requireError(http.StatusForbidden, "PERMISSION_DENIED")
 	require.Len(t, call[GroupOffsets](f, http.MethodGet, "/groups/g/offsets/t", "").Offsets, 1)
 }

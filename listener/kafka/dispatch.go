@@ -25,6 +25,8 @@ type requestContext struct {
 	producer *producerConn
 	// unresolved tracks the connection's idempotent batches that have no final outcome yet.
 	unresolved *unresolvedBatches
+	// forwardedAdmin is the result of fromAdminClient on the node that has forwarded the request.
+	forwardedAdmin bool
 	// onWritten is called after the response is written or the write has failed. It may be nil.
 	onWritten func()
 }

@@ -264,6 +264,7 @@ func (c *requestContext) forward(ctx context.Context, slot uint32, a api, req km
 func (c *requestContext) forwardTo(ctx context.Context, nodeID string, req kmsg.Request) (kmsg.Response, error) {
 	body, err := c.broker.ForwardKafka(ctx, nodeID, routing.KafkaRequest{
 		Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil), ClientID: c.clientID, Listener: c.listener,
+		FromAdminClient: c.fromAdminClient(),
 	})
 	if err != nil {
 		return nil, err
@@ -290,7 +291,7 @@ func (s *Server) ServeForwarded(ctx context.Context, r routing.KafkaRequest) ([]
 	id := &identity{caller: auth.ForwardedCaller(r.User, r.Host)}
 	ctx = auth.WithRules(ctx, id.caller, auth.Kafka+kmsg.NameForKey(r.Key), a.rules)
 	auth.SetClientID(ctx, r.ClientID)
-	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id}
+	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id, forwardedAdmin: r.FromAdminClient}
 	res, err := c.handleAsCoordinator(ctx, slot, a, req)
 	if err != nil {
 		return nil, err

@@ -27,5 +27,6 @@ func (d *adminDetector) observe(req kmsg.Request) {
 
 // fromAdminClient reports whether the request is known to come from a tool rather than a consumer.
 func (c *requestContext) fromAdminClient() bool {
-	return strings.HasPrefix(c.clientID, adminClientIDPrefix) || c.conn != nil && c.conn.admin.java && c.conn.admin.describedGroup
+	return c.forwardedAdmin || strings.HasPrefix(c.clientID, adminClientIDPrefix) ||
+		c.conn != nil && c.conn.admin.java && c.conn.admin.describedGroup
 }

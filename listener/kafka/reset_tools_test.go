@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
@@ -18,6 +19,7 @@ func TestCommitsOfJavaAdminAreSaved(t *testing.T) {
 	}{
 		{"consumer-g-1", javaSoftwareName, false, false},
 		{"adminclient-1", javaSoftwareName, false, true},
+		{"consumer-g-2", javaSoftwareName, false, false}, // ends the run of the previous row
 		{"ops", javaSoftwareName, true, true},
 		{"kgo", "kgo", true, false},
 	} {
@@ -39,6 +41,25 @@ func TestCommitsOfJavaAdminAreSaved(t *testing.T) {
 		plan, _ := coordinator.PlanUndo("g", 0)
 		require.Len(t, plan.Changes, saved, "%+v", tt)
 	}
+}
+
+func TestForwardedCommitOfJavaAdminIsSaved(t *testing.T) {
+	f, coordinator := newGroupFixture(t)
+	peer := f.Peers["n2"]
+	cfg := peer.ServerConfig()
+	cfg.ServeKafka = f.ServeForwarded
+	server, err := routing.NewServer(cfg)
+	require.NoError(t, err)
+	server.Register(peer)
+
+	c := &requestContext{Server: f.Server, clientID: "ops", conn: &conn{admin: adminDetector{java: true, describedGroup: true}}}
+	_, err = c.forwardTo(t.Context(), "n2", &kmsg.OffsetCommitRequest{
+		Version: 8, Group: "g", Generation: -1,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 5}}}},
+	})
+	require.NoError(t, err)
+	_, err = coordinator.PlanUndo("g", 0)
+	require.NoError(t, err)
 }
 
 func TestDeletedOffsetsAreSaved(t *testing.T) {

@@ -33,6 +33,9 @@ type Committer struct {
 	Sequence int64
 }
 
+// IsExternal reports whether a commit is a valid one without membership. Its epoch is then ignored.
+func (c Committer) IsExternal() bool { return c.MemberID == "" && c.Sequence == 0 }
+
 // Commit is a set of offsets that is committed atomically for a group.
 type Commit struct {
 	Group     string

@@ -47,6 +47,7 @@ type Coordinator struct {
 	retention time.Duration
 	// undoWindow is how long replaced offsets are saved. Zero saves none.
 	undoWindow time.Duration
+	adminRuns  adminRuns
 	logger     *slog.Logger
 	// limitLoggedMs is the time of the last message from logLimit.
 	limitLoggedMs atomic.Int64
@@ -349,7 +350,7 @@ func (c *Coordinator) Groups(ctx context.Context, names []string) (groups []Name
 		}
 		for _, name := range names {
 			if g := r.groups[name]; g != nil {
-				groups = append(groups, NamedState{name, g.state()})
+				groups = append(groups, NamedState{name, g.state(), r.latestChange(name, time.Now().UnixMilli())})
 			}
 		}
 	})

@@ -12,9 +12,9 @@ import (
 // A tool that resets offsets and a consumer that assigns partitions itself send the same commit. The coordinator treats
 // a commit without membership as a reset if it changes an offset, and:
 //
-//   - the listener knows that it comes from a tool;
+//   - the listener knows that it comes from a tool, unless that tool publishes progress (admin_runs.go);
 //   - it replaces an offset that members have committed; or
-//   - it moves an offset backward, and the group's latest saved change, if any, is an undo.
+//   - it moves an offset backward.
 //
 // Every other commit is progress, and is logged as it always was. See docs/internals/adr/0063-undo-for-offsets.md.
 
@@ -52,8 +52,10 @@ func (c *Coordinator) CommitExternal(ctx context.Context, name string, e Externa
 	}
 	// Only the saved state keeps an inferred reset from recurring with every commit, so nothing is inferred without it.
 	infer := c.savesOffsets()
+	fromAdmin, continued := e.Reset && e.Kafka != nil, false
 	c.log.Read(func(r *Registry) {
-		if e.Reset && r.changesOffsets(name, e.Offsets) || infer && r.looksLikeReset(name, e.Offsets) {
+		continued = fromAdmin && c.adminRuns.continuedBy(r, name, e.Offsets)
+		if e.Reset && !continued && r.changesOffsets(name, e.Offsets) || infer && r.looksLikeReset(name, e.Offsets) {
 			for _, o := range e.Offsets {
 				previous = append(previous, Offset{PartitionID: o.PartitionID, Offset: r.position(name, o.PartitionID)})
 			}
@@ -63,10 +65,14 @@ func (c *Coordinator) CommitExternal(ctx context.Context, name string, e Externa
 	if previous != nil {
 		save = c.newSave()
 	}
-	if e.Kafka != nil {
-		return previous, c.commitKafka(ctx, name, *e.Kafka, e.Offsets, save)
+	if e.Kafka == nil {
+		return previous, c.commitNative(ctx, Commit{Group: name, Offsets: e.Offsets, save: save})
 	}
-	return previous, c.commitNative(ctx, Commit{Group: name, Offsets: e.Offsets, save: save})
+	err = c.commitKafka(ctx, name, *e.Kafka, e.Offsets, save)
+	if err == nil && fromAdmin && (continued || previous != nil) {
+		c.adminRuns.record(name, e.Offsets, previous != nil)
+	}
+	return previous, err
 }
 
 // position returns a group's committed offset for a partition, or -1 if it has none.
@@ -87,24 +93,11 @@ func (r *Registry) looksLikeReset(name string, offsets []Offset) bool {
 	if g == nil || !g.empty() {
 		return false
 	}
-	backward := false
-	for _, o := range offsets {
+	return slices.ContainsFunc(offsets, func(o Offset) bool {
 		old, has := g.offsets[o.PartitionID]
-		if !has || old.offset == o.Offset {
-			continue
-		}
-		if g.hadMembers() && (g.resetMs == 0 || old.timeMs < g.resetMs) {
-			return true
-		}
-		backward = backward || o.Offset < old.offset
-	}
-	if !backward {
-		return false
-	}
-	// A consumer that restarts from a checkpoint of its own moves backward too, and must not bury a saved mistake.
-	nowMs := time.Now().UnixMilli()
-	latest := r.saved[name].at(nowMs).latest()
-	return latest == nil || latest.Action == ActionUndo || latest.continuedBy(ActionReset, nowMs, partitionIDs(offsets))
+		byMembers := g.hadMembers() && (g.resetMs == 0 || old.timeMs < g.resetMs)
+		return has && (o.Offset < old.offset || o.Offset > old.offset && byMembers)
+	})
 }
 
 // noteCommit maintains resetMs when offsets are stored.

@@ -13,8 +13,7 @@ import (
 // that later changes have saved for other partitions.
 
 const (
-	// maxSavedChanges limits the changes of one group. Beyond it, the oldest change absorbs its successor, so that
-	// repeated resets cannot push out the offsets from before the first one.
+	// maxSavedChanges limits the changes of one group. Beyond it, two changes are merged.
 	maxSavedChanges = 8
 	// maxSavedBytes limits the saved offsets of a shard. Beyond it, the groups that were changed longest ago lose theirs.
 	// A reset or a deletion never fails because of this limit.
@@ -95,6 +94,20 @@ func (l changeList) before(id uint32) *savedChange {
 	return state
 }
 
+// mergeClosest merges the change that follows its predecessor most closely into that predecessor. Repeated resets thus
+// push out each other rather than the first of their burst. It never merges the newest change, which an undo selects by
+// default.
+func (l changeList) mergeClosest() changeList {
+	closest := 1
+	for i := 2; i < len(l)-1; i++ {
+		if l[i].TimeMs-l[i-1].TimeMs < l[closest].TimeMs-l[closest-1].TimeMs {
+			closest = i
+		}
+	}
+	l[closest-1] = l[:closest+1].before(l[closest-1].ID)
+	return slices.Delete(l, closest, closest+1)
+}
+
 // bytes returns the size that maxSavedBytes limits.
 func (l changeList) bytes(name string) (total int) {
 	for _, c := range l {
@@ -110,6 +123,14 @@ func (l changeList) bytes(name string) (total int) {
 func (c *savedChange) continuedBy(action Action, timeMs int64, ids []uint64) bool {
 	return c != nil && c.Action == action && (action == ActionReset || action == ActionDeleteOffsets) &&
 		timeMs-c.TimeMs <= joinIntervalMs && !slices.ContainsFunc(ids, func(id uint64) bool { _, has := c.offsets[id]; return has })
+}
+
+// latestChange returns the change that an undo at a time would revert, or nil if there is none.
+func (r *Registry) latestChange(name string, timeMs int64) *Change {
+	if c := r.saved[name].at(timeMs).latest(); c != nil {
+		return new(c.Change)
+	}
+	return nil
 }
 
 // editSaved replaces the changes of a group with the result of edit, which may modify them.
@@ -149,8 +170,7 @@ func (r *Registry) save(name string, action Action, ids []uint64, s *Save) {
 			c.offsets[id] = savedOffset{o.export(id), !has}
 		}
 		if len(changes) > maxSavedChanges {
-			changes[1] = changes[:2].before(changes[0].ID)
-			changes = changes[1:]
+			changes = changes.mergeClosest()
 		}
 		return changes
 	})

@@ -25,11 +25,13 @@ func saveFromProto(in *metav1.GroupSave) *Save {
 	return &Save{TimeMs: in.GetTimeMs(), ExpiresMs: in.GetExpiresMs()}
 }
 
-func (c Change) proto() *metav1.GroupChange {
+// Proto converts the change to its form in snapshots and between nodes.
+func (c Change) Proto() *metav1.GroupChange {
 	return &metav1.GroupChange{Id: c.ID, Action: string(c.Action), TimeMs: c.TimeMs, ExpiresMs: c.ExpiresMs}
 }
 
-func changeFromProto(in *metav1.GroupChange) Change {
+// ChangeFromProto is the inverse of Change.Proto.
+func ChangeFromProto(in *metav1.GroupChange) Change {
 	return Change{ID: in.GetId(), Action: Action(in.GetAction()), TimeMs: in.GetTimeMs(), ExpiresMs: in.GetExpiresMs()}
 }
 
@@ -37,7 +39,7 @@ func changeFromProto(in *metav1.GroupChange) Change {
 func (p UndoPlan) Proto() *metav1.GroupUndoPlan {
 	out := &metav1.GroupUndoPlan{ChangeId: p.ChangeID, Members: int32(p.Members)}
 	for _, c := range p.Changes {
-		out.Changes = append(out.Changes, c.proto())
+		out.Changes = append(out.Changes, c.Proto())
 	}
 	for _, m := range p.Moves {
 		out.Moves = append(out.Moves, &metav1.GroupUndoMove{PartitionId: m.PartitionID, From: m.From, To: m.To, Saved: m.Saved})
@@ -49,7 +51,7 @@ func (p UndoPlan) Proto() *metav1.GroupUndoPlan {
 func UndoPlanFromProto(in *metav1.GroupUndoPlan) UndoPlan {
 	p := UndoPlan{ChangeID: in.GetChangeId(), Members: int(in.GetMembers())}
 	for _, c := range in.GetChanges() {
-		p.Changes = append(p.Changes, changeFromProto(c))
+		p.Changes = append(p.Changes, ChangeFromProto(c))
 	}
 	for _, m := range in.GetMoves() {
 		p.Moves = append(p.Moves, UndoMove{PartitionID: m.GetPartitionId(), From: m.GetFrom(), To: m.GetTo(), Saved: m.GetSaved()})
@@ -62,7 +64,7 @@ func (r *Registry) savedItems() (items []*metav1.ShardSnapshotItem) {
 	for _, name := range slices.Sorted(maps.Keys(r.saved)) {
 		for _, c := range r.saved[name] {
 			for ids := range slices.Chunk(slices.Sorted(maps.Keys(c.offsets)), savedItemOffsets) {
-				item := &metav1.ShardSavedOffsets{Group: name, Change: c.proto(), HadMembers: c.hadMembers}
+				item := &metav1.ShardSavedOffsets{Group: name, Change: c.Proto(), HadMembers: c.hadMembers}
 				for _, id := range ids {
 					o := c.offsets[id]
 					item.Offsets = append(item.Offsets, &metav1.SavedOffset{
@@ -82,7 +84,7 @@ func (r *Registry) restoreSaved(item *metav1.ShardSavedOffsets) error {
 	if name == "" || len(item.GetOffsets()) == 0 {
 		return errors.New("an item of saved offsets has no group name or no offsets")
 	}
-	c := &savedChange{Change: changeFromProto(item.GetChange()), hadMembers: item.GetHadMembers(), offsets: make(map[uint64]savedOffset)}
+	c := &savedChange{Change: ChangeFromProto(item.GetChange()), hadMembers: item.GetHadMembers(), offsets: make(map[uint64]savedOffset)}
 	for _, o := range item.GetOffsets() {
 		c.offsets[o.GetPartitionId()] = savedOffset{Offset{
 			PartitionID: o.GetPartitionId(), Offset: o.GetOffset(), Metadata: o.GetMetadata(),

@@ -15,6 +15,9 @@ import (
 type NamedState struct {
 	Name string
 	State
+
+	// LatestChange is the change that an undo would revert, or nil. EncodeStates omits it.
+	LatestChange *Change
 }
 
 func specToProto(s Spec) *metav1.GroupMemberSpec {
@@ -69,7 +72,7 @@ func DecodeStates(data [][]byte) ([]NamedState, error) {
 		if err := proto.Unmarshal(data[i], g); err != nil {
 			return nil, fmt.Errorf("decode group: %w", err)
 		}
-		out[i] = NamedState{g.GetGroup(), stateFromProto(g)}
+		out[i] = NamedState{Name: g.GetGroup(), State: stateFromProto(g)}
 	}
 	return out, nil
 }

@@ -3,6 +3,7 @@ package group
 import (
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -49,13 +50,17 @@ func (f *undoFixture) wait(d time.Duration) {
 
 // send commits without membership, and reports whether the commit counted as a reset.
 func (f *undoFixture) send(fromTool bool, to positions) bool {
+	defer f.wait(time.Second)
+	return f.sendWithoutFailover(fromTool, to)
+}
+
+func (f *undoFixture) sendWithoutFailover(fromTool bool, to positions) bool {
 	e := ExternalCommit{Reset: fromTool, Kafka: &classic.MemberRef{Generation: -1}}
 	for id, offset := range to {
 		e.Offsets = append(e.Offsets, Offset{PartitionID: id, Offset: offset, Kafka: true, LeaderEpoch: -1})
 	}
 	previous, err := f.CommitExternal(f.t.Context(), "g", e)
 	require.NoError(f.t, err)
-	f.wait(time.Second)
 	return previous != nil
 }
 
@@ -129,13 +134,12 @@ func TestProgressWithoutMembershipSavesNothing(t *testing.T) {
 
 func TestProgressDoesNotPushOutSavedOffsets(t *testing.T) {
 	for name, tt := range map[string]struct {
-		fromTool        bool
-		mistake, resume int64
+		fromTool bool
+		mistake  int64
 	}{
-		"forward":                        {true, 900, 900},
-		"backward":                       {true, 0, 0},
-		"backward by an unknown tool":    {false, 0, 0},
-		"restart from an own checkpoint": {true, 900, 100},
+		"forward":                     {true, 900},
+		"backward":                    {true, 0},
+		"backward by an unknown tool": {false, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testUndo(t, func(t *testing.T, f *undoFixture) {
@@ -144,7 +148,7 @@ func TestProgressDoesNotPushOutSavedOffsets(t *testing.T) {
 				require.True(t, f.send(tt.fromTool, positions{1: tt.mistake, 2: tt.mistake}))
 				bytes := f.registry.SavedBytes()
 				for i := range int64(3 * maxSavedChanges) {
-					f.advance(positions{1: tt.resume + i, 2: tt.resume + i})
+					f.advance(positions{1: tt.mistake + i, 2: tt.mistake + i})
 				}
 				require.Equal(t, bytes, f.registry.SavedBytes())
 				require.Equal(t, positions{1: 100, 2: 200}, f.undo(0))
@@ -198,6 +202,76 @@ func TestRepeatedResetsKeepTheOldestOffsets(t *testing.T) {
 		require.Equal(t, positions{1: 122, 2: 122}, f.undo(0))
 		require.Equal(t, positions{1: 1, 2: 2}, f.undo(1))
 	})
+}
+
+func TestBurstOfResetsKeepsItsFirstChange(t *testing.T) {
+	testUndo(t, func(t *testing.T, f *undoFixture) {
+		f.advance(positions{1: 10})
+		f.reset(positions{1: 20})
+		f.advance(positions{1: 5000})
+		f.wait(testWindow - 2*time.Minute)
+		for i := range int64(3 * maxSavedChanges) {
+			f.reset(positions{1: i})
+		}
+		require.EqualValues(t, 10, f.plan(1).Moves[0].To)
+		require.EqualValues(t, 3*maxSavedChanges-2, f.plan(0).Moves[0].To)
+		f.wait(3 * time.Minute)
+		require.Equal(t, positions{1: 5000}, f.undo(2))
+	})
+}
+
+func TestEveryBackwardMoveIsAReset(t *testing.T) {
+	testUndo(t, func(t *testing.T, f *undoFixture) {
+		f.advance(positions{1: 100})
+		require.True(t, f.send(false, positions{1: 99}), "a job restarts")
+		f.advance(positions{1: 90000})
+		f.wait(50 * time.Minute)
+		require.True(t, f.send(false, positions{1: 0}))
+		require.Equal(t, positions{1: 90000}, f.undo(0))
+	})
+}
+
+func TestProgressThroughJavaAdminSavesOnce(t *testing.T) {
+	testUndo(t, func(t *testing.T, f *undoFixture) {
+		require.True(t, f.sendWithoutFailover(true, positions{1: 0, 2: 0}))
+		for i := range int64(3000) { // more than two days, with idle periods and a partition that rarely moves
+			<-time.After(61 * time.Second)
+			to := positions{1: i / 5}
+			if i%100 == 0 {
+				to[2] = i
+			}
+			require.False(t, f.sendWithoutFailover(true, to), "commit %d", i)
+		}
+		f.requireNothingToUndo("has no saved offsets")
+	})
+}
+
+func TestOnlyAdvancingTheOffsetsOfARunIsProgress(t *testing.T) {
+	testUndo(t, func(t *testing.T, f *undoFixture) {
+		admin := func(to positions) bool { return f.sendWithoutFailover(true, to) }
+		f.advance(positions{1: 1, 2: 2})
+		require.True(t, admin(positions{1: 10}))
+		require.False(t, admin(positions{1: 20, 2: 2}))
+		require.Equal(t, []UndoMove{{PartitionID: 1, From: 20, To: 1, Saved: 1}}, f.plan(0).Moves)
+		require.True(t, admin(positions{2: 20}), "a partition that no reset has named")
+		require.True(t, admin(positions{1: 15}), "backward")
+		require.False(t, f.sendWithoutFailover(false, positions{1: 30}))
+		require.True(t, admin(positions{1: 40}), "over the progress of a consumer")
+		<-time.After(maxAdminPause + time.Second)
+		require.True(t, admin(positions{1: 50}), "after a pause")
+
+		previous, err := f.CommitExternal(t.Context(), "g", ExternalCommit{Offsets: []Offset{{PartitionID: 1, Offset: 60}}, Reset: true})
+		require.NoError(t, err)
+		require.NotEmpty(t, previous, "a request that calls itself a reset")
+	})
+}
+
+func TestAdminRunsAreBounded(t *testing.T) {
+	var runs adminRuns
+	for i := range 2 * maxAdminRunBytes / adminRunBytes {
+		runs.record(strconv.Itoa(i), []Offset{{PartitionID: 1}}, true)
+	}
+	require.Less(t, len(runs.byGroup), maxAdminRunBytes/adminRunBytes)
 }
 
 func TestUndoOfDeletions(t *testing.T) {

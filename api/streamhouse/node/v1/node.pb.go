@@ -2938,7 +2938,9 @@ func (x *GetGroupsRequest) GetGroups() []string {
 type GetGroupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Encoded streamhouse.meta.v1.ShardGroup messages, sorted by name.
-	Groups        [][]byte `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	Groups [][]byte `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// If there is exactly one group, the change to its offsets that an undo would revert.
+	LatestChange  *v1.GroupChange `protobuf:"bytes,2,opt,name=latest_change,json=latestChange,proto3" json:"latest_change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2976,6 +2978,13 @@ func (*GetGroupsResponse) Descriptor() ([]byte, []int) {
 func (x *GetGroupsResponse) GetGroups() [][]byte {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *GetGroupsResponse) GetLatestChange() *v1.GroupChange {
+	if x != nil {
+		return x.LatestChange
 	}
 	return nil
 }
@@ -5136,9 +5145,11 @@ type ForwardKafkaRequest struct {
 	// The user that the forwarding node authenticated, or empty for an anonymous client.
 	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
 	// The client's host.
-	Host          string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Host string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
+	// True if the forwarding node has recognized the client as Java's Admin.
+	FromAdminClient bool `protobuf:"varint,8,opt,name=from_admin_client,json=fromAdminClient,proto3" json:"from_admin_client,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ForwardKafkaRequest) Reset() {
@@ -5218,6 +5229,13 @@ func (x *ForwardKafkaRequest) GetHost() string {
 		return x.Host
 	}
 	return ""
+}
+
+func (x *ForwardKafkaRequest) GetFromAdminClient() bool {
+	if x != nil {
+		return x.FromAdminClient
+	}
+	return false
 }
 
 type ForwardKafkaResponse struct {
@@ -6883,9 +6901,10 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\awaiting\x18\x03 \x01(\bR\awaiting\"@\n" +
 	"\x10GetGroupsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\tR\x06groups\"+\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\"r\n" +
 	"\x11GetGroupsResponse\x12\x16\n" +
-	"\x06groups\x18\x01 \x03(\fR\x06groups\"L\n" +
+	"\x06groups\x18\x01 \x03(\fR\x06groups\x12E\n" +
+	"\rlatest_change\x18\x02 \x01(\v2 .streamhouse.meta.v1.GroupChangeR\flatestChange\"L\n" +
 	"\x18GetMirroredGroupsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1a\n" +
 	"\bpatterns\x18\x02 \x03(\tR\bpatterns\"W\n" +
@@ -7053,7 +7072,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\v2\x1a.streamhouse.node.v1.GroupR\x05group\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\tR\treplicaId\"\x1c\n" +
-	"\x1aTransferLeadershipResponse\"\xb6\x01\n" +
+	"\x1aTransferLeadershipResponse\"\xe2\x01\n" +
 	"\x13ForwardKafkaRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x05R\aversion\x12\x12\n" +
@@ -7061,7 +7080,8 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\tclient_id\x18\x04 \x01(\fR\bclientId\x12\x1a\n" +
 	"\blistener\x18\x05 \x01(\tR\blistener\x12\x12\n" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12\x12\n" +
-	"\x04host\x18\a \x01(\tR\x04host\"*\n" +
+	"\x04host\x18\a \x01(\tR\x04host\x12*\n" +
+	"\x11from_admin_client\x18\b \x01(\bR\x0ffromAdminClient\"*\n" +
 	"\x14ForwardKafkaResponse\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\"g\n" +
 	"\tSampleKey\x12\x14\n" +
@@ -7355,34 +7375,35 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*v1.TransactionMarker)(nil),       // 115: streamhouse.meta.v1.TransactionMarker
 	(*v1.ShardTransactionalId)(nil),    // 116: streamhouse.meta.v1.ShardTransactionalId
 	(*v1.GroupUndoPlan)(nil),           // 117: streamhouse.meta.v1.GroupUndoPlan
-	(*v1.GroupCopy)(nil),               // 118: streamhouse.meta.v1.GroupCopy
-	(*v11.NodeReport)(nil),             // 119: streamhouse.v1.NodeReport
-	(*v11.NodeLoad)(nil),               // 120: streamhouse.v1.NodeLoad
-	(*v11.ShardLoad)(nil),              // 121: streamhouse.v1.ShardLoad
-	(*v11.GetMirrorRequest)(nil),       // 122: streamhouse.v1.GetMirrorRequest
-	(*v11.GetMirrorResponse)(nil),      // 123: streamhouse.v1.GetMirrorResponse
-	(*v11.MirrorSpec)(nil),             // 124: streamhouse.v1.MirrorSpec
-	(*v11.GetBalanceResponse)(nil),     // 125: streamhouse.v1.GetBalanceResponse
-	(*PrepareQueueRequest)(nil),        // 126: streamhouse.node.v1.PrepareQueueRequest
-	(*GetQueueMembersRequest)(nil),     // 127: streamhouse.node.v1.GetQueueMembersRequest
-	(*GetQueuePartitionsRequest)(nil),  // 128: streamhouse.node.v1.GetQueuePartitionsRequest
-	(*GetUnsettledRequest)(nil),        // 129: streamhouse.node.v1.GetUnsettledRequest
-	(*LockRecordsRequest)(nil),         // 130: streamhouse.node.v1.LockRecordsRequest
-	(*AwaitRecordsRequest)(nil),        // 131: streamhouse.node.v1.AwaitRecordsRequest
-	(*SettleRecordsRequest)(nil),       // 132: streamhouse.node.v1.SettleRecordsRequest
-	(*RefundRecordsRequest)(nil),       // 133: streamhouse.node.v1.RefundRecordsRequest
-	(*RequeueRecordsRequest)(nil),      // 134: streamhouse.node.v1.RequeueRecordsRequest
-	(*GetMemberRiskRequest)(nil),       // 135: streamhouse.node.v1.GetMemberRiskRequest
-	(*PrepareQueueResponse)(nil),       // 136: streamhouse.node.v1.PrepareQueueResponse
-	(*GetQueueMembersResponse)(nil),    // 137: streamhouse.node.v1.GetQueueMembersResponse
-	(*GetQueuePartitionsResponse)(nil), // 138: streamhouse.node.v1.GetQueuePartitionsResponse
-	(*GetUnsettledResponse)(nil),       // 139: streamhouse.node.v1.GetUnsettledResponse
-	(*LockRecordsResponse)(nil),        // 140: streamhouse.node.v1.LockRecordsResponse
-	(*AwaitRecordsResponse)(nil),       // 141: streamhouse.node.v1.AwaitRecordsResponse
-	(*SettleRecordsResponse)(nil),      // 142: streamhouse.node.v1.SettleRecordsResponse
-	(*RefundRecordsResponse)(nil),      // 143: streamhouse.node.v1.RefundRecordsResponse
-	(*RequeueRecordsResponse)(nil),     // 144: streamhouse.node.v1.RequeueRecordsResponse
-	(*GetMemberRiskResponse)(nil),      // 145: streamhouse.node.v1.GetMemberRiskResponse
+	(*v1.GroupChange)(nil),             // 118: streamhouse.meta.v1.GroupChange
+	(*v1.GroupCopy)(nil),               // 119: streamhouse.meta.v1.GroupCopy
+	(*v11.NodeReport)(nil),             // 120: streamhouse.v1.NodeReport
+	(*v11.NodeLoad)(nil),               // 121: streamhouse.v1.NodeLoad
+	(*v11.ShardLoad)(nil),              // 122: streamhouse.v1.ShardLoad
+	(*v11.GetMirrorRequest)(nil),       // 123: streamhouse.v1.GetMirrorRequest
+	(*v11.GetMirrorResponse)(nil),      // 124: streamhouse.v1.GetMirrorResponse
+	(*v11.MirrorSpec)(nil),             // 125: streamhouse.v1.MirrorSpec
+	(*v11.GetBalanceResponse)(nil),     // 126: streamhouse.v1.GetBalanceResponse
+	(*PrepareQueueRequest)(nil),        // 127: streamhouse.node.v1.PrepareQueueRequest
+	(*GetQueueMembersRequest)(nil),     // 128: streamhouse.node.v1.GetQueueMembersRequest
+	(*GetQueuePartitionsRequest)(nil),  // 129: streamhouse.node.v1.GetQueuePartitionsRequest
+	(*GetUnsettledRequest)(nil),        // 130: streamhouse.node.v1.GetUnsettledRequest
+	(*LockRecordsRequest)(nil),         // 131: streamhouse.node.v1.LockRecordsRequest
+	(*AwaitRecordsRequest)(nil),        // 132: streamhouse.node.v1.AwaitRecordsRequest
+	(*SettleRecordsRequest)(nil),       // 133: streamhouse.node.v1.SettleRecordsRequest
+	(*RefundRecordsRequest)(nil),       // 134: streamhouse.node.v1.RefundRecordsRequest
+	(*RequeueRecordsRequest)(nil),      // 135: streamhouse.node.v1.RequeueRecordsRequest
+	(*GetMemberRiskRequest)(nil),       // 136: streamhouse.node.v1.GetMemberRiskRequest
+	(*PrepareQueueResponse)(nil),       // 137: streamhouse.node.v1.PrepareQueueResponse
+	(*GetQueueMembersResponse)(nil),    // 138: streamhouse.node.v1.GetQueueMembersResponse
+	(*GetQueuePartitionsResponse)(nil), // 139: streamhouse.node.v1.GetQueuePartitionsResponse
+	(*GetUnsettledResponse)(nil),       // 140: streamhouse.node.v1.GetUnsettledResponse
+	(*LockRecordsResponse)(nil),        // 141: streamhouse.node.v1.LockRecordsResponse
+	(*AwaitRecordsResponse)(nil),       // 142: streamhouse.node.v1.AwaitRecordsResponse
+	(*SettleRecordsResponse)(nil),      // 143: streamhouse.node.v1.SettleRecordsResponse
+	(*RefundRecordsResponse)(nil),      // 144: streamhouse.node.v1.RefundRecordsResponse
+	(*RequeueRecordsResponse)(nil),     // 145: streamhouse.node.v1.RequeueRecordsResponse
+	(*GetMemberRiskResponse)(nil),      // 146: streamhouse.node.v1.GetMemberRiskResponse
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	109, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
@@ -7406,150 +7427,151 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	38,  // 18: streamhouse.node.v1.CommitOffsetsResponse.previous:type_name -> streamhouse.node.v1.GroupOffset
 	117, // 19: streamhouse.node.v1.UndoGroupResponse.plan:type_name -> streamhouse.meta.v1.GroupUndoPlan
 	38,  // 20: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	50,  // 21: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
-	118, // 22: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
-	52,  // 23: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
-	54,  // 24: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
-	57,  // 25: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
-	58,  // 26: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
-	61,  // 27: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
-	62,  // 28: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	119, // 29: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
-	65,  // 30: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	77,  // 31: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	110, // 32: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	72,  // 33: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
-	74,  // 34: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
-	73,  // 35: streamhouse.node.v1.Event.resources:type_name -> streamhouse.node.v1.EventResource
-	65,  // 36: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	65,  // 37: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,   // 38: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	65,  // 39: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	87,  // 40: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
-	88,  // 41: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
-	84,  // 42: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	90,  // 43: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
-	84,  // 44: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
-	92,  // 45: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
-	93,  // 46: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
-	84,  // 47: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	94,  // 48: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	120, // 49: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
-	121, // 50: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
-	122, // 51: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
-	123, // 52: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
-	124, // 53: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
-	111, // 54: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	112, // 55: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
-	125, // 56: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
-	67,  // 57: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,   // 58: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,   // 59: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,   // 60: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,   // 61: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	20,  // 62: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	30,  // 63: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	24,  // 64: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
-	26,  // 65: streamhouse.node.v1.NodeService.ForgetProducers:input_type -> streamhouse.node.v1.ForgetProducersRequest
-	28,  // 66: streamhouse.node.v1.NodeService.FindTopicGroups:input_type -> streamhouse.node.v1.FindTopicGroupsRequest
-	33,  // 67: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	35,  // 68: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	37,  // 69: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	42,  // 70: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	44,  // 71: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	46,  // 72: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	48,  // 73: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
-	40,  // 74: streamhouse.node.v1.NodeService.UndoGroup:input_type -> streamhouse.node.v1.UndoGroupRequest
-	51,  // 75: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	55,  // 76: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	59,  // 77: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	82,  // 78: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	126, // 79: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
-	127, // 80: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
-	128, // 81: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
-	129, // 82: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
-	9,   // 83: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
-	11,  // 84: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
-	13,  // 85: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
-	15,  // 86: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
-	97,  // 87: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
-	99,  // 88: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
-	107, // 89: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
-	101, // 90: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
-	105, // 91: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
-	103, // 92: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
-	130, // 93: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
-	131, // 94: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
-	132, // 95: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
-	133, // 96: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
-	134, // 97: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
-	135, // 98: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
-	63,  // 99: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	66,  // 100: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	68,  // 101: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	70,  // 102: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	75,  // 103: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	78,  // 104: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	80,  // 105: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	85,  // 106: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	89,  // 107: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	95,  // 108: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,   // 109: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,   // 110: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,   // 111: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	18,  // 112: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	21,  // 113: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	31,  // 114: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	25,  // 115: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
-	27,  // 116: streamhouse.node.v1.NodeService.ForgetProducers:output_type -> streamhouse.node.v1.ForgetProducersResponse
-	29,  // 117: streamhouse.node.v1.NodeService.FindTopicGroups:output_type -> streamhouse.node.v1.FindTopicGroupsResponse
-	34,  // 118: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	36,  // 119: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	39,  // 120: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	43,  // 121: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	45,  // 122: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	47,  // 123: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	49,  // 124: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
-	41,  // 125: streamhouse.node.v1.NodeService.UndoGroup:output_type -> streamhouse.node.v1.UndoGroupResponse
-	53,  // 126: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	56,  // 127: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	60,  // 128: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	83,  // 129: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	136, // 130: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
-	137, // 131: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
-	138, // 132: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
-	139, // 133: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
-	10,  // 134: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
-	12,  // 135: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
-	14,  // 136: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
-	16,  // 137: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
-	98,  // 138: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
-	100, // 139: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
-	108, // 140: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
-	102, // 141: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
-	106, // 142: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
-	104, // 143: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
-	140, // 144: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
-	141, // 145: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
-	142, // 146: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
-	143, // 147: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
-	144, // 148: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
-	145, // 149: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
-	64,  // 150: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	67,  // 151: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	69,  // 152: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	71,  // 153: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	76,  // 154: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	79,  // 155: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	81,  // 156: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	86,  // 157: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	91,  // 158: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	96,  // 159: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	109, // [109:160] is the sub-list for method output_type
-	58,  // [58:109] is the sub-list for method input_type
-	58,  // [58:58] is the sub-list for extension type_name
-	58,  // [58:58] is the sub-list for extension extendee
-	0,   // [0:58] is the sub-list for field type_name
+	118, // 21: streamhouse.node.v1.GetGroupsResponse.latest_change:type_name -> streamhouse.meta.v1.GroupChange
+	50,  // 22: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
+	119, // 23: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	52,  // 24: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
+	54,  // 25: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
+	57,  // 26: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
+	58,  // 27: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
+	61,  // 28: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
+	62,  // 29: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
+	120, // 30: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	65,  // 31: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
+	77,  // 32: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	110, // 33: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	72,  // 34: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
+	74,  // 35: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
+	73,  // 36: streamhouse.node.v1.Event.resources:type_name -> streamhouse.node.v1.EventResource
+	65,  // 37: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	65,  // 38: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,   // 39: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	65,  // 40: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	87,  // 41: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
+	88,  // 42: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
+	84,  // 43: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	90,  // 44: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
+	84,  // 45: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
+	92,  // 46: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
+	93,  // 47: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
+	84,  // 48: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	94,  // 49: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
+	121, // 50: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
+	122, // 51: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
+	123, // 52: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
+	124, // 53: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
+	125, // 54: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
+	111, // 55: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	112, // 56: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	126, // 57: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
+	67,  // 58: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,   // 59: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,   // 60: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,   // 61: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,   // 62: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	20,  // 63: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	30,  // 64: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	24,  // 65: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
+	26,  // 66: streamhouse.node.v1.NodeService.ForgetProducers:input_type -> streamhouse.node.v1.ForgetProducersRequest
+	28,  // 67: streamhouse.node.v1.NodeService.FindTopicGroups:input_type -> streamhouse.node.v1.FindTopicGroupsRequest
+	33,  // 68: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	35,  // 69: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	37,  // 70: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	42,  // 71: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	44,  // 72: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	46,  // 73: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	48,  // 74: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
+	40,  // 75: streamhouse.node.v1.NodeService.UndoGroup:input_type -> streamhouse.node.v1.UndoGroupRequest
+	51,  // 76: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	55,  // 77: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	59,  // 78: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	82,  // 79: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	127, // 80: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
+	128, // 81: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
+	129, // 82: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
+	130, // 83: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
+	9,   // 84: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
+	11,  // 85: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
+	13,  // 86: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
+	15,  // 87: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
+	97,  // 88: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
+	99,  // 89: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
+	107, // 90: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
+	101, // 91: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
+	105, // 92: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
+	103, // 93: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
+	131, // 94: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
+	132, // 95: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
+	133, // 96: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
+	134, // 97: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
+	135, // 98: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
+	136, // 99: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
+	63,  // 100: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	66,  // 101: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	68,  // 102: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	70,  // 103: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	75,  // 104: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	78,  // 105: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	80,  // 106: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	85,  // 107: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	89,  // 108: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	95,  // 109: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,   // 110: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,   // 111: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,   // 112: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	18,  // 113: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	21,  // 114: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	31,  // 115: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	25,  // 116: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
+	27,  // 117: streamhouse.node.v1.NodeService.ForgetProducers:output_type -> streamhouse.node.v1.ForgetProducersResponse
+	29,  // 118: streamhouse.node.v1.NodeService.FindTopicGroups:output_type -> streamhouse.node.v1.FindTopicGroupsResponse
+	34,  // 119: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	36,  // 120: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	39,  // 121: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	43,  // 122: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	45,  // 123: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	47,  // 124: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	49,  // 125: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
+	41,  // 126: streamhouse.node.v1.NodeService.UndoGroup:output_type -> streamhouse.node.v1.UndoGroupResponse
+	53,  // 127: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	56,  // 128: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	60,  // 129: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	83,  // 130: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	137, // 131: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
+	138, // 132: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
+	139, // 133: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
+	140, // 134: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
+	10,  // 135: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12,  // 136: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14,  // 137: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	16,  // 138: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
+	98,  // 139: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
+	100, // 140: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
+	108, // 141: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
+	102, // 142: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
+	106, // 143: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
+	104, // 144: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
+	141, // 145: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
+	142, // 146: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
+	143, // 147: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
+	144, // 148: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
+	145, // 149: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
+	146, // 150: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
+	64,  // 151: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	67,  // 152: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	69,  // 153: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	71,  // 154: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	76,  // 155: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	79,  // 156: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	81,  // 157: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	86,  // 158: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	91,  // 159: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	96,  // 160: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	110, // [110:161] is the sub-list for method output_type
+	59,  // [59:110] is the sub-list for method input_type
+	59,  // [59:59] is the sub-list for extension type_name
+	59,  // [59:59] is the sub-list for extension extendee
+	0,   // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
