@@ -206,6 +206,7 @@ func TestRepeatedResetsKeepTheOldestOffsets(t *testing.T) {
 
 func TestBurstOfResetsKeepsItsFirstChange(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.advance(positions{1: 10})
 		f.reset(positions{1: 20})
 		f.advance(positions{1: 5000})
@@ -222,6 +223,7 @@ func TestBurstOfResetsKeepsItsFirstChange(t *testing.T) {
 
 func TestEveryBackwardMoveIsAReset(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		f.advance(positions{1: 100})
 		require.True(t, f.send(false, positions{1: 99}), "a job restarts")
 		f.advance(positions{1: 90000})
@@ -233,6 +235,7 @@ func TestEveryBackwardMoveIsAReset(t *testing.T) {
 
 func TestProgressThroughJavaAdminSavesOnce(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		require.True(t, f.sendWithoutFailover(true, positions{1: 0, 2: 0}))
 		for i := range int64(3000) { // more than two days, with idle periods and a partition that rarely moves
 			<-time.After(61 * time.Second)
@@ -248,6 +251,7 @@ func TestProgressThroughJavaAdminSavesOnce(t *testing.T) {
 
 func TestOnlyAdvancingTheOffsetsOfARunIsProgress(t *testing.T) {
 	testUndo(t, func(t *testing.T, f *undoFixture) {
+		t.Helper()
 		admin := func(to positions) bool { return f.sendWithoutFailover(true, to) }
 		f.advance(positions{1: 1, 2: 2})
 		require.True(t, admin(positions{1: 10}))
