@@ -28,6 +28,8 @@ type TopicOptions struct {
 	KafkaRules bool
 	// ValidateOnly returns the results without changing anything.
 	ValidateOnly bool
+	// AfterBarrier means that the caller has already waited for current metadata during this request.
+	AfterBarrier bool
 }
 
 // NewTopic describes a topic to create.
@@ -237,7 +239,7 @@ func (r *topicRequest) parseConfig(input map[string]string) (config map[string]s
 // AlterTopics changes topics. Each result holds the topic as it was before the change.
 func (a *Topics) AlterTopics(ctx context.Context, changes []TopicChange, options TopicOptions) []locate.TopicResult {
 	r := a.newTopicRequest(len(changes), options)
-	r.Latest = !options.ValidateOnly // Only the latest configs show whether a change is destructive.
+	r.Latest = !options.ValidateOnly && !options.AfterBarrier // Only the latest configs show whether a change is destructive.
 	orderErrs := a.checkKeyOrder(ctx, r.TopicFinder, changes)
 	for i, c := range changes {
 		r.results[i].Topic, r.results[i].Err = r.alter(ctx, i, c, orderErrs[c.Name])

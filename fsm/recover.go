@@ -59,6 +59,9 @@ type Recovery struct {
 	// Objects lists the objects in the bucket that Base refers to, and all others that were found. Objects that are not
 	// in Base must include their footers, and so must those that ListedFootersNeeded returns.
 	Objects []FoundObject
+	// ReplacedWindowMs is the undelete window of a topic that was deleted and recreated after the backup. If it is 0, such a
+	// topic is not recovered, and its objects are left to the operator.
+	ReplacedWindowMs int64
 	// UnreadableEnds holds the ids of the partitions whose last index was found to be corrupt or missing. It may be nil.
 	UnreadableEnds map[uint64]bool
 	// Schemas is the schema registry that the bucket holds. It may be nil. LostSchemaChanges is the number of changes
@@ -330,8 +333,8 @@ func (rb *rebuild) addNewTopics() {
 // have been a mistake, or may even have been undone under another name, so the topic goes to the trash if there is one.
 func (rb *rebuild) deleteReplacedTopic(uuid [16]byte) {
 	t := rb.topics[uuid]
-	if rb.base.featureLevel >= FeatureLevelUndelete && !t.Mirrored() {
-		t.Mirror, t.Deletion = nil, &Deletion{DeletedMs: rb.in.TimeMs, ExpiresMs: rb.in.TimeMs + maxRecoveryWindowMs}
+	if rb.in.ReplacedWindowMs > 0 && rb.base.featureLevel >= FeatureLevelUndelete && !t.Mirrored() {
+		t.Mirror, t.Deletion = nil, &Deletion{DeletedMs: rb.in.TimeMs, ExpiresMs: rb.in.TimeMs + rb.in.ReplacedWindowMs}
 		return
 	}
 	for _, id := range t.PartitionIDs {

@@ -79,6 +79,7 @@ func (p *lostCluster) runRecovery(base *View) (*View, *RecoveryReport) {
 	p.tb.Helper()
 	p.recoveries++
 	r := &Recovery{ID: "R1", TimeMs: recoveredMs + p.recoveries, Base: base, ClusterID: "C1", ClusterName: "test", Shards: 3, CreatedMs: 1, ObjectStore: "file:///o", Objects: p.objects}
+	r.ReplacedWindowMs = maxRecoveryWindowMs
 	if base != nil {
 		r.BaseName = "checkpoint"
 	}

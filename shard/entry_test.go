@@ -48,7 +48,7 @@ func TestEntryWithUnknownVersion(t *testing.T) {
 	data[0] = entryVersion + 1
 	_, _, _, err := entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
-	data[0], data[1] = entryVersion, byte(kindAdvance+1)
+	data[0], data[1] = entryVersion, byte(kindForget+1)
 	_, _, _, err = entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
 }

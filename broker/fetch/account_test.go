@@ -9,7 +9,6 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/locate"
-	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // AllocsPerRun counts the allocations of the whole process, so this test must not start shards.
@@ -20,7 +19,9 @@ func TestAccountAllocatesNothing(t *testing.T) {
 		Metadata: meta, Auth: auth.New(auth.Config{Metadata: meta}),
 		CountBytes: func(_ uint64, n int) { counted += n }, CountRecords: func(string, string, int) {},
 	})
-	r := &PartitionRead{Topic: "t", ref: locate.PartitionRef{Topic: &fsm.Topic{Name: "t"}, Partition: &fsm.Partition{ID: 1}}}
+	topic := meta.CreateTopic(t, "t", 1, nil)
+	partition, _ := meta.View().Partition(topic.PartitionIDs[0])
+	r := &PartitionRead{Topic: "t", ref: locate.PartitionRef{Topic: topic, Partition: partition}}
 	r.Records.Bytes = 100
 	reads := slices.Repeat([]PartitionRead{*r}, 100)
 	var err error

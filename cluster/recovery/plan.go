@@ -33,6 +33,8 @@ type Cluster struct {
 	BatchObjects int
 	// MaxMissing limits the missing sealed segments that become gaps. The default is 100,000.
 	MaxMissing int
+	// ReplacedWindow becomes fsm.Recovery.ReplacedWindowMs.
+	ReplacedWindow time.Duration
 }
 
 // Plan is a recovery that has been computed but not executed.
@@ -112,7 +114,7 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
 		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Epochs: recoveries.allClaimed,
-		BaseOutdated: len(p.Corrupt) > 0,
+		BaseOutdated: len(p.Corrupt) > 0, ReplacedWindowMs: c.ReplacedWindow.Milliseconds(),
 	}
 	if err := p.readSchemas(ctx, b, r, recoveries.claimed); err != nil {
 		return nil, err

@@ -109,7 +109,7 @@ type recoverSkipJSON struct {
 type recoverOptions struct {
 	store                          string
 	execute, acceptLoss, verifyAll bool
-	quietPeriod                    time.Duration
+	quietPeriod, undeleteWindow    time.Duration
 	format                         output.Format
 }
 
@@ -160,6 +160,8 @@ metadata.`,
 	cmd.Flags().BoolVar(&opts.acceptLoss, "accept-loss", false, "with --execute, continue even if objects or changes to the schema registry are missing")
 	cmd.Flags().BoolVar(&opts.verifyAll, "verify-all", false, "look for the objects of all sealed segments, not only for the newest few million objects")
 	durationFlag(cmd.Flags(), &opts.quietPeriod, "settle", 10*time.Second, "with --execute, wait this long and fail if the cluster writes to the object store in that time")
+	durationFlag(cmd.Flags(), &opts.undeleteWindow, "undelete-window", 24*time.Hour,
+		"how long a topic that was deleted and recreated after the metadata backup stays in the trash; 0 leaves only its objects")
 	durationFlag(cmd.Flags(), &timeout, "timeout", 4*time.Hour, "maximum time to wait for the command to complete")
 	cmd.Flags().VarP(&opts.format, "output", "o", "output format: table, json or value")
 	return cmd
@@ -177,6 +179,7 @@ func (a *app) recoverCluster(ctx context.Context, opts recoverOptions) error {
 	if opts.verifyAll {
 		cluster.AuditRequests = math.MaxInt
 	}
+	cluster.ReplacedWindow = opts.undeleteWindow
 	plan, err := recovery.NewPlan(ctx, bucket, cluster)
 	if err != nil {
 		return fmt.Errorf("cluster %s: %w", cluster.ID, err)

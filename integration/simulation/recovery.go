@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -73,6 +73,7 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	if s.plan.Seals() && s.plan.Seed%2 == 0 {
 		lost.BatchObjects = 3 // the recovery lists the bucket by generation, as that of a large cluster does
 	}
+	lost.ReplacedWindow = 24 * time.Hour // the default of the command
 	plan, err := recovery.NewPlan(ctx, s.c.Bucket, lost)
 	if err != nil {
 		return fmt.Errorf("plan the recovery: %w", err)
@@ -101,12 +102,9 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	}
 	s.keepForOperator(slices.DeleteFunc(names, func(name string) bool {
 		_, isSealed := sealed[name]
-		return (isSealed || plan.View.ObjectKnown(name)) && !s.hasReplacedTopic(ctx, plan, name)
+		return isSealed || plan.View.ObjectKnown(name)
 	})...)
 
-	if s.backup, err = s.readBackup(ctx, plan.Checkpoint); err != nil {
-		return fmt.Errorf("read the metadata backup: %w", err)
-	}
 	if s.onRecovery != nil {
 		s.onRecovery(s.c.Metadata(), plan.View)
 	}
@@ -119,34 +117,6 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 		return err
 	}
 	return s.setCleanupPolicy(ctx, s.rand(80), "compact") // the recovery may have interrupted a ChangePolicy fault
-}
-
-// hasReplacedTopic reports whether an object has records of a topic that a recovery has dropped for a newer one of the
-// same name. The recovery only infers that deletion, so the janitor keeps the object even after its other records are
-// gone.
-func (s *sim) hasReplacedTopic(ctx context.Context, plan *recovery.Plan, object string) bool {
-	if len(plan.Report.Replaced) == 0 {
-		return false
-	}
-	footer, err := s.c.Bucket.Footer(ctx, object)
-	return err == nil && slices.ContainsFunc(footer.GetSegments(), func(segment *metav1.FooterSegment) bool {
-		_, kept := plan.View.StoredTopic([16]byte(segment.GetTopicUuid()))
-		return !kept
-	})
-}
-
-// readBackup returns the metadata in a backup. It is empty if the name is.
-func (s *sim) readBackup(ctx context.Context, name string) (*fsm.View, error) {
-	state := fsm.New()
-	if name == "" {
-		return state.View(), nil
-	}
-	body, err := s.c.Bucket.Direct().Get(ctx, name, 0, -1)
-	if err != nil {
-		return nil, err
-	}
-	err = errors.Join(state.Restore(body), body.Close())
-	return state.View(), err
 }
 
 // uploadedEnds returns the offset at which the manifest ends for each partition.

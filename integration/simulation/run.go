@@ -92,7 +92,6 @@ type sim struct {
 	sourceOf *cluster.Cluster
 	// onRecovery, if set, is called after a recovery from the bucket and before the nodes start.
 	onRecovery func(lost, recovered *fsm.View)
-	backup     *fsm.View // the metadata backup from which that recovery has started
 	// crashLock serializes the crashes of a bubble. It is a channel because a goroutine that waits for a mutex blocks the
 	// virtual clock.
 	crashLock chan struct{}

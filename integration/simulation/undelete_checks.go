@@ -147,11 +147,6 @@ func (x *undeleteRun) recordRecovery(lost, recovered *fsm.View) {
 		}
 	}
 	for _, t := range topicsOf(lost) {
-		// Unless the backup knows of the deletion, a recovery drops a topic whose name a newer one has taken.
-		saved, isSaved := x.backup.StoredTopic(t.ID)
-		if _, kept := ends[t.ID]; !kept && (!isSaved || !saved.Trashed()) && x.hasNewerTopics(topics) {
-			continue
-		}
 		for number, uploaded := range storedEnds(lost, t.ID) {
 			if end := ends[t.ID][number]; end < uploaded {
 				x.workload.Report(history.NotRestored, t.ID, int32(number),
@@ -161,14 +156,6 @@ func (x *undeleteRun) recordRecovery(lost, recovered *fsm.View) {
 	}
 	x.workload.Recover(topics, ends)
 	x.watched = nil
-}
-
-// hasNewerTopics reports whether any of the recovered topics was created after the backup.
-func (x *undeleteRun) hasNewerTopics(recovered []trash.Topic) bool {
-	return slices.ContainsFunc(recovered, func(t trash.Topic) bool {
-		_, saved := x.backup.StoredTopic(t.ID)
-		return !saved
-	})
 }
 
 func storedEnds(view *fsm.View, id trash.ID) (ends [trash.Partitions]int64) {

@@ -48,7 +48,8 @@ func (c *requestContext) tryTopicConfigChanges(ctx context.Context, changes []*c
 			valid = append(valid, change)
 		}
 	}
-	for i, result := range c.admin.AlterTopics(ctx, valid, admin.TopicOptions{KafkaRules: true, ValidateOnly: validateOnly}) {
+	options := admin.TopicOptions{KafkaRules: true, ValidateOnly: validateOnly, AfterBarrier: true}
+	for i, result := range c.admin.AlterTopics(ctx, valid, options) {
 		errs[valid[i].Name] = result.Err
 	}
 	return errs

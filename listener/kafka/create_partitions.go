@@ -37,7 +37,8 @@ func (c *requestContext) createPartitions(ctx context.Context, r *kmsg.CreatePar
 			changes, indexes = append(changes, admin.TopicChange{Name: t.Topic, Partitions: t.Count}), append(indexes, i)
 		}
 	}
-	for i, result := range c.admin.AlterTopics(ctx, changes, admin.TopicOptions{KafkaRules: true, ValidateOnly: r.ValidateOnly}) {
+	options := admin.TopicOptions{KafkaRules: true, ValidateOnly: r.ValidateOnly, AfterBarrier: true}
+	for i, result := range c.admin.AlterTopics(ctx, changes, options) {
 		results[indexes[i]] = result
 	}
 	res := kmsg.NewPtrCreatePartitionsResponse()
