@@ -59,8 +59,8 @@ type Recovery struct {
 	// Objects lists the objects in the bucket that Base refers to, and all others that were found. Objects that are not
 	// in Base must include their footers, and so must those that ListedFootersNeeded returns.
 	Objects []FoundObject
-	// ReplacedWindowMs is the undelete window of a topic that was deleted and recreated after the backup. If it is 0, such a
-	// topic is not recovered, and its objects are left to the operator.
+	// ReplacedWindowMs is the undelete window of a topic that was deleted and recreated after the backup. If it is 0, such
+	// a topic is not recovered, and its objects are left to the operator.
 	ReplacedWindowMs int64
 	// UnreadableEnds holds the ids of the partitions whose last index was found to be corrupt or missing. It may be nil.
 	UnreadableEnds map[uint64]bool

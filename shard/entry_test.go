@@ -92,9 +92,9 @@ func FuzzEntry(f *testing.F) {
 			if items, err := decodeAdvance(body); err == nil {
 				require.Equal(t, data, encodeAdvance(timeMs, items))
 			}
-		case kindDrop:
+		case kindDrop, kindForget:
 			if ids, err := decodeDrop(body); err == nil {
-				require.Equal(t, data, encodeDrop(timeMs, ids))
+				require.Equal(t, data, encodePartitionIDs(kind, timeMs, ids))
 			}
 		case kindOffsetCommit, kindMemberCommit, kindNumberedCommit:
 			if c, err := group.DecodeCommit(group.Kind(kind), body); err == nil {
