@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
@@ -86,7 +87,8 @@ func (c *cluster) startProducers(t *testing.T, topic string) *runningProducers {
 	p.startProgram(t, "java", append(javaProgram(t, "../benchmarks/testdata/LineProducer.java"), servers, topic)...)
 	p.startProgram(t, "librdkafka", append(librdkafkaProgram(t, "../benchmarks/testdata/line_producer.py"), servers, topic)...)
 
-	franz := c.kgo(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	// franz-go stops writing to a topic once it sees another topic id, after any recreation. Kafka 2.7 has no such ids.
+	franz := c.kgo(t, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxVersions(kversion.V2_7_0()))
 	p.start(t, "franz-go", func(partition int32, value string) {
 		franz.Produce(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}, func(_ *kgo.Record, err error) {
 			if err == nil {
