@@ -21,6 +21,7 @@ export function Badge({ tone, children }: { tone: Tone; children: string }): VNo
 export function CopyButton({ text, label = "Copy" }: { text: string; label?: string }): VNode | null {
   const [outcome, setOutcome] = useState("");
   useEffect(() => {
+    if (outcome === "") return; // A timer from before the click would clear its outcome immediately.
     const timer = setTimeout(() => setOutcome(""), 1500);
     return () => clearTimeout(timer);
   }, [outcome]);
