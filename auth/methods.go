@@ -131,6 +131,7 @@ var Methods = map[string]Method{
 
 	clusterPrefix + "GetClusterStatus":  {Permissions: []Permission{DescribeCluster}, Diagnostic: true},
 	clusterPrefix + "ListClusterEvents": {Permissions: []Permission{DescribeCluster}, Diagnostic: true},
+	clusterPrefix + "ListClients":       {Permissions: []Permission{DescribeCluster}, Diagnostic: true},
 	clusterPrefix + "GetClusterStorage": {Permissions: []Permission{DescribeCluster}},
 	clusterPrefix + "CordonNode":        {Permissions: []Permission{AlterCluster}},
 	clusterPrefix + "UncordonNode":      {Permissions: []Permission{AlterCluster}},

@@ -24,7 +24,7 @@ var File_streamhouse_v1_service_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1fstreamhouse/v1/group_undo.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto\x1a\x1dstreamhouse/v1/undelete.proto2\x93\x19\n" +
+	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1bstreamhouse/v1/client.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1fstreamhouse/v1/group_undo.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto\x1a\x1dstreamhouse/v1/undelete.proto2\x93\x19\n" +
 	"\x12StreamHouseService\x12V\n" +
 	"\vCreateTopic\x12\".streamhouse.v1.CreateTopicRequest\x1a#.streamhouse.v1.CreateTopicResponse\x12M\n" +
 	"\bGetTopic\x12\x1f.streamhouse.v1.GetTopicRequest\x1a .streamhouse.v1.GetTopicResponse\x12S\n" +
@@ -63,10 +63,11 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\tUndoGroup\x12 .streamhouse.v1.UndoGroupRequest\x1a!.streamhouse.v1.UndoGroupResponse\x12e\n" +
 	"\x10ListTransactions\x12'.streamhouse.v1.ListTransactionsRequest\x1a(.streamhouse.v1.ListTransactionsResponse\x12n\n" +
 	"\x13DescribeTransaction\x12*.streamhouse.v1.DescribeTransactionRequest\x1a+.streamhouse.v1.DescribeTransactionResponse\x12e\n" +
-	"\x10AbortTransaction\x12'.streamhouse.v1.AbortTransactionRequest\x1a(.streamhouse.v1.AbortTransactionResponse2\xc5\a\n" +
+	"\x10AbortTransaction\x12'.streamhouse.v1.AbortTransactionRequest\x1a(.streamhouse.v1.AbortTransactionResponse2\x9d\b\n" +
 	"\x0eClusterService\x12e\n" +
 	"\x10GetClusterStatus\x12'.streamhouse.v1.GetClusterStatusRequest\x1a(.streamhouse.v1.GetClusterStatusResponse\x12h\n" +
-	"\x11ListClusterEvents\x12(.streamhouse.v1.ListClusterEventsRequest\x1a).streamhouse.v1.ListClusterEventsResponse\x12h\n" +
+	"\x11ListClusterEvents\x12(.streamhouse.v1.ListClusterEventsRequest\x1a).streamhouse.v1.ListClusterEventsResponse\x12V\n" +
+	"\vListClients\x12\".streamhouse.v1.ListClientsRequest\x1a#.streamhouse.v1.ListClientsResponse\x12h\n" +
 	"\x11GetClusterStorage\x12(.streamhouse.v1.GetClusterStorageRequest\x1a).streamhouse.v1.GetClusterStorageResponse\x12P\n" +
 	"\tDrainNode\x12 .streamhouse.v1.DrainNodeRequest\x1a!.streamhouse.v1.DrainNodeResponse\x12V\n" +
 	"\vUndrainNode\x12\".streamhouse.v1.UndrainNodeRequest\x1a#.streamhouse.v1.UndrainNodeResponse\x12S\n" +
@@ -114,58 +115,60 @@ var file_streamhouse_v1_service_proto_goTypes = []any{
 	(*AbortTransactionRequest)(nil),        // 33: streamhouse.v1.AbortTransactionRequest
 	(*GetClusterStatusRequest)(nil),        // 34: streamhouse.v1.GetClusterStatusRequest
 	(*ListClusterEventsRequest)(nil),       // 35: streamhouse.v1.ListClusterEventsRequest
-	(*GetClusterStorageRequest)(nil),       // 36: streamhouse.v1.GetClusterStorageRequest
-	(*DrainNodeRequest)(nil),               // 37: streamhouse.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),             // 38: streamhouse.v1.UndrainNodeRequest
-	(*CordonNodeRequest)(nil),              // 39: streamhouse.v1.CordonNodeRequest
-	(*UncordonNodeRequest)(nil),            // 40: streamhouse.v1.UncordonNodeRequest
-	(*DecommissionNodeRequest)(nil),        // 41: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),          // 42: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),             // 43: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),            // 44: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),               // 45: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),             // 46: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),             // 47: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),            // 48: streamhouse.v1.DeleteTopicResponse
-	(*DeleteTopicPermanentlyResponse)(nil), // 49: streamhouse.v1.DeleteTopicPermanentlyResponse
-	(*ListDeletedTopicsResponse)(nil),      // 50: streamhouse.v1.ListDeletedTopicsResponse
-	(*UndeleteTopicResponse)(nil),          // 51: streamhouse.v1.UndeleteTopicResponse
-	(*TrimTopicResponse)(nil),              // 52: streamhouse.v1.TrimTopicResponse
-	(*InitProducerResponse)(nil),           // 53: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),                // 54: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),           // 55: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil),   // 56: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceConditionalResponse)(nil),     // 57: streamhouse.v1.ProduceConditionalResponse
-	(*ProduceStreamResponse)(nil),          // 58: streamhouse.v1.ProduceStreamResponse
-	(*InitTransactionsResponse)(nil),       // 59: streamhouse.v1.InitTransactionsResponse
-	(*CommitTransactionResponse)(nil),      // 60: streamhouse.v1.CommitTransactionResponse
-	(*ConsumeResponse)(nil),                // 61: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil),   // 62: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),          // 63: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),            // 64: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),           // 65: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),              // 66: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),         // 67: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),             // 68: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),             // 69: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),          // 70: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),            // 71: streamhouse.v1.DeleteGroupResponse
-	(*ResetOffsetsResponse)(nil),           // 72: streamhouse.v1.ResetOffsetsResponse
-	(*PlanGroupUndoResponse)(nil),          // 73: streamhouse.v1.PlanGroupUndoResponse
-	(*UndoGroupResponse)(nil),              // 74: streamhouse.v1.UndoGroupResponse
-	(*ListTransactionsResponse)(nil),       // 75: streamhouse.v1.ListTransactionsResponse
-	(*DescribeTransactionResponse)(nil),    // 76: streamhouse.v1.DescribeTransactionResponse
-	(*AbortTransactionResponse)(nil),       // 77: streamhouse.v1.AbortTransactionResponse
-	(*GetClusterStatusResponse)(nil),       // 78: streamhouse.v1.GetClusterStatusResponse
-	(*ListClusterEventsResponse)(nil),      // 79: streamhouse.v1.ListClusterEventsResponse
-	(*GetClusterStorageResponse)(nil),      // 80: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),              // 81: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),            // 82: streamhouse.v1.UndrainNodeResponse
-	(*CordonNodeResponse)(nil),             // 83: streamhouse.v1.CordonNodeResponse
-	(*UncordonNodeResponse)(nil),           // 84: streamhouse.v1.UncordonNodeResponse
-	(*DecommissionNodeResponse)(nil),       // 85: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),         // 86: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),            // 87: streamhouse.v1.HoldUpgradeResponse
+	(*ListClientsRequest)(nil),             // 36: streamhouse.v1.ListClientsRequest
+	(*GetClusterStorageRequest)(nil),       // 37: streamhouse.v1.GetClusterStorageRequest
+	(*DrainNodeRequest)(nil),               // 38: streamhouse.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),             // 39: streamhouse.v1.UndrainNodeRequest
+	(*CordonNodeRequest)(nil),              // 40: streamhouse.v1.CordonNodeRequest
+	(*UncordonNodeRequest)(nil),            // 41: streamhouse.v1.UncordonNodeRequest
+	(*DecommissionNodeRequest)(nil),        // 42: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),          // 43: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),             // 44: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),            // 45: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),               // 46: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),             // 47: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),             // 48: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),            // 49: streamhouse.v1.DeleteTopicResponse
+	(*DeleteTopicPermanentlyResponse)(nil), // 50: streamhouse.v1.DeleteTopicPermanentlyResponse
+	(*ListDeletedTopicsResponse)(nil),      // 51: streamhouse.v1.ListDeletedTopicsResponse
+	(*UndeleteTopicResponse)(nil),          // 52: streamhouse.v1.UndeleteTopicResponse
+	(*TrimTopicResponse)(nil),              // 53: streamhouse.v1.TrimTopicResponse
+	(*InitProducerResponse)(nil),           // 54: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),                // 55: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),           // 56: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil),   // 57: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceConditionalResponse)(nil),     // 58: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamResponse)(nil),          // 59: streamhouse.v1.ProduceStreamResponse
+	(*InitTransactionsResponse)(nil),       // 60: streamhouse.v1.InitTransactionsResponse
+	(*CommitTransactionResponse)(nil),      // 61: streamhouse.v1.CommitTransactionResponse
+	(*ConsumeResponse)(nil),                // 62: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil),   // 63: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),          // 64: streamhouse.v1.ConsumeStreamResponse
+	(*ListOffsetsResponse)(nil),            // 65: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),           // 66: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),              // 67: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),         // 68: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),             // 69: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),             // 70: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),          // 71: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),            // 72: streamhouse.v1.DeleteGroupResponse
+	(*ResetOffsetsResponse)(nil),           // 73: streamhouse.v1.ResetOffsetsResponse
+	(*PlanGroupUndoResponse)(nil),          // 74: streamhouse.v1.PlanGroupUndoResponse
+	(*UndoGroupResponse)(nil),              // 75: streamhouse.v1.UndoGroupResponse
+	(*ListTransactionsResponse)(nil),       // 76: streamhouse.v1.ListTransactionsResponse
+	(*DescribeTransactionResponse)(nil),    // 77: streamhouse.v1.DescribeTransactionResponse
+	(*AbortTransactionResponse)(nil),       // 78: streamhouse.v1.AbortTransactionResponse
+	(*GetClusterStatusResponse)(nil),       // 79: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),      // 80: streamhouse.v1.ListClusterEventsResponse
+	(*ListClientsResponse)(nil),            // 81: streamhouse.v1.ListClientsResponse
+	(*GetClusterStorageResponse)(nil),      // 82: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),              // 83: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),            // 84: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeResponse)(nil),             // 85: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeResponse)(nil),           // 86: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeResponse)(nil),       // 87: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),         // 88: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),            // 89: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -204,60 +207,62 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	33, // 33: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
 	34, // 34: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
 	35, // 35: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
-	36, // 36: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
-	37, // 37: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
-	38, // 38: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	39, // 39: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
-	40, // 40: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
-	41, // 41: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	42, // 42: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	43, // 43: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	44, // 44: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	45, // 45: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	46, // 46: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	47, // 47: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	48, // 48: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	49, // 49: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:output_type -> streamhouse.v1.DeleteTopicPermanentlyResponse
-	50, // 50: streamhouse.v1.StreamHouseService.ListDeletedTopics:output_type -> streamhouse.v1.ListDeletedTopicsResponse
-	51, // 51: streamhouse.v1.StreamHouseService.UndeleteTopic:output_type -> streamhouse.v1.UndeleteTopicResponse
-	52, // 52: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
-	53, // 53: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	54, // 54: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	55, // 55: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	56, // 56: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	57, // 57: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
-	58, // 58: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	59, // 59: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
-	60, // 60: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
-	61, // 61: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	62, // 62: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	63, // 63: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	64, // 64: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	65, // 65: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	66, // 66: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	67, // 67: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	68, // 68: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	69, // 69: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	70, // 70: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	71, // 71: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	72, // 72: streamhouse.v1.StreamHouseService.ResetOffsets:output_type -> streamhouse.v1.ResetOffsetsResponse
-	73, // 73: streamhouse.v1.StreamHouseService.PlanGroupUndo:output_type -> streamhouse.v1.PlanGroupUndoResponse
-	74, // 74: streamhouse.v1.StreamHouseService.UndoGroup:output_type -> streamhouse.v1.UndoGroupResponse
-	75, // 75: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
-	76, // 76: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
-	77, // 77: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
-	78, // 78: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	79, // 79: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
-	80, // 80: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	81, // 81: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	82, // 82: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	83, // 83: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
-	84, // 84: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
-	85, // 85: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	86, // 86: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	87, // 87: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	44, // [44:88] is the sub-list for method output_type
-	0,  // [0:44] is the sub-list for method input_type
+	36, // 36: streamhouse.v1.ClusterService.ListClients:input_type -> streamhouse.v1.ListClientsRequest
+	37, // 37: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
+	38, // 38: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
+	39, // 39: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
+	40, // 40: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
+	41, // 41: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
+	42, // 42: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	43, // 43: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	44, // 44: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	45, // 45: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	46, // 46: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	47, // 47: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	48, // 48: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	49, // 49: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	50, // 50: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:output_type -> streamhouse.v1.DeleteTopicPermanentlyResponse
+	51, // 51: streamhouse.v1.StreamHouseService.ListDeletedTopics:output_type -> streamhouse.v1.ListDeletedTopicsResponse
+	52, // 52: streamhouse.v1.StreamHouseService.UndeleteTopic:output_type -> streamhouse.v1.UndeleteTopicResponse
+	53, // 53: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
+	54, // 54: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	55, // 55: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	56, // 56: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	57, // 57: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	58, // 58: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
+	59, // 59: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	60, // 60: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
+	61, // 61: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
+	62, // 62: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	63, // 63: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	64, // 64: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	65, // 65: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	66, // 66: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	67, // 67: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	68, // 68: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	69, // 69: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	70, // 70: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	71, // 71: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	72, // 72: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	73, // 73: streamhouse.v1.StreamHouseService.ResetOffsets:output_type -> streamhouse.v1.ResetOffsetsResponse
+	74, // 74: streamhouse.v1.StreamHouseService.PlanGroupUndo:output_type -> streamhouse.v1.PlanGroupUndoResponse
+	75, // 75: streamhouse.v1.StreamHouseService.UndoGroup:output_type -> streamhouse.v1.UndoGroupResponse
+	76, // 76: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
+	77, // 77: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
+	78, // 78: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
+	79, // 79: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	80, // 80: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	81, // 81: streamhouse.v1.ClusterService.ListClients:output_type -> streamhouse.v1.ListClientsResponse
+	82, // 82: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	83, // 83: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	84, // 84: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	85, // 85: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
+	86, // 86: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
+	87, // 87: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	88, // 88: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	89, // 89: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	45, // [45:90] is the sub-list for method output_type
+	0,  // [0:45] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -268,6 +273,7 @@ func file_streamhouse_v1_service_proto_init() {
 	if File_streamhouse_v1_service_proto != nil {
 		return
 	}
+	file_streamhouse_v1_client_proto_init()
 	file_streamhouse_v1_cluster_proto_init()
 	file_streamhouse_v1_consume_proto_init()
 	file_streamhouse_v1_group_proto_init()

@@ -1481,6 +1481,7 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 const (
 	ClusterService_GetClusterStatus_FullMethodName  = "/streamhouse.v1.ClusterService/GetClusterStatus"
 	ClusterService_ListClusterEvents_FullMethodName = "/streamhouse.v1.ClusterService/ListClusterEvents"
+	ClusterService_ListClients_FullMethodName       = "/streamhouse.v1.ClusterService/ListClients"
 	ClusterService_GetClusterStorage_FullMethodName = "/streamhouse.v1.ClusterService/GetClusterStorage"
 	ClusterService_DrainNode_FullMethodName         = "/streamhouse.v1.ClusterService/DrainNode"
 	ClusterService_UndrainNode_FullMethodName       = "/streamhouse.v1.ClusterService/UndrainNode"
@@ -1501,6 +1502,9 @@ type ClusterServiceClient interface {
 	GetClusterStatus(ctx context.Context, in *GetClusterStatusRequest, opts ...grpc.CallOption) (*GetClusterStatusResponse, error)
 	// ListClusterEvents returns the recent elections, node failures, rebalances and repairs that the nodes have seen.
 	ListClusterEvents(ctx context.Context, in *ListClusterEventsRequest, opts ...grpc.CallOption) (*ListClusterEventsResponse, error)
+	// ListClients returns the applications that use the cluster, what they do, and which mistakes they make. It does not
+	// need a quorum.
+	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsResponse, error)
 	// GetClusterStorage returns what each shard stores in the object store, and which merges, purges and compactions are
 	// due.
 	GetClusterStorage(ctx context.Context, in *GetClusterStorageRequest, opts ...grpc.CallOption) (*GetClusterStorageResponse, error)
@@ -1545,6 +1549,16 @@ func (c *clusterServiceClient) ListClusterEvents(ctx context.Context, in *ListCl
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListClusterEventsResponse)
 	err := c.cc.Invoke(ctx, ClusterService_ListClusterEvents_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListClientsResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListClients_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1641,6 +1655,9 @@ type ClusterServiceServer interface {
 	GetClusterStatus(context.Context, *GetClusterStatusRequest) (*GetClusterStatusResponse, error)
 	// ListClusterEvents returns the recent elections, node failures, rebalances and repairs that the nodes have seen.
 	ListClusterEvents(context.Context, *ListClusterEventsRequest) (*ListClusterEventsResponse, error)
+	// ListClients returns the applications that use the cluster, what they do, and which mistakes they make. It does not
+	// need a quorum.
+	ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error)
 	// GetClusterStorage returns what each shard stores in the object store, and which merges, purges and compactions are
 	// due.
 	GetClusterStorage(context.Context, *GetClusterStorageRequest) (*GetClusterStorageResponse, error)
@@ -1676,6 +1693,9 @@ func (UnimplementedClusterServiceServer) GetClusterStatus(context.Context, *GetC
 }
 func (UnimplementedClusterServiceServer) ListClusterEvents(context.Context, *ListClusterEventsRequest) (*ListClusterEventsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListClusterEvents not implemented")
+}
+func (UnimplementedClusterServiceServer) ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListClients not implemented")
 }
 func (UnimplementedClusterServiceServer) GetClusterStorage(context.Context, *GetClusterStorageRequest) (*GetClusterStorageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetClusterStorage not implemented")
@@ -1754,6 +1774,24 @@ func _ClusterService_ListClusterEvents_Handler(srv interface{}, ctx context.Cont
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).ListClusterEvents(ctx, req.(*ListClusterEventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_ListClients_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListClientsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListClients(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListClients_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListClients(ctx, req.(*ListClientsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1916,6 +1954,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListClusterEvents",
 			Handler:    _ClusterService_ListClusterEvents_Handler,
+		},
+		{
+			MethodName: "ListClients",
+			Handler:    _ClusterService_ListClients_Handler,
 		},
 		{
 			MethodName: "GetClusterStorage",
