@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -58,6 +59,8 @@ type Config struct {
 	Events     *events.Log
 	NodeID     string
 	Registerer prometheus.Registerer
+	// Clients counts what each client does. It may be nil.
+	Clients *clients.Table
 }
 
 // Authorizer authorizes the requests of one node's clients. It is safe for concurrent use.
@@ -97,6 +100,9 @@ func (a *Authorizer) Run(ctx context.Context) error {
 	}
 	return nil
 }
+
+// Clients returns the table of this node's clients. It may be nil, which counts nothing.
+func (a *Authorizer) Clients() *clients.Table { return a.cfg.Clients }
 
 func (a *Authorizer) state() *access.State { return a.cfg.Metadata.View().Access() }
 

@@ -28,6 +28,7 @@ func (n *Node) startAccess(ctx context.Context, st *stack) error {
 	n.auth = auth.New(auth.Config{
 		Metadata: &n.metadata, RequireCredentials: n.cfg.NeedsCredentials(), OIDC: n.cfg.OIDC, Registerer: n.reg,
 		Audit: n.audit.Unsampled(), AuditChanges: n.audit.Reserved(), AuditErr: n.auditErr, Events: &n.events, NodeID: n.cfg.NodeID,
+		Clients: n.clients,
 	})
 	st.push("audit", serve(ctx, "audit", n.fatal, n.auth.Run).stop)
 	if first != nil {

@@ -32,6 +32,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/portmap"
@@ -93,6 +94,7 @@ type Node struct {
 	objectMetrics  *object.Metrics
 	clientMetrics  *broker.Metrics
 	events         events.Log
+	clients        *clients.Table
 	ports          ports
 	auth           *auth.Authorizer
 	metadata       lazyMetadata

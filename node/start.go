@@ -45,6 +45,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 	steps := []func(context.Context, *stack) error{
 		n.startTLS,
 		n.startFiles,
+		n.startClients,
 		n.startAccess,
 		n.startTracing,
 		n.startHTTP,

@@ -55,6 +55,7 @@ var areas = []area{
 	{"internal/fitness", 0},
 	{"internal/protocodec", 1},
 	{"internal/certs", 2},
+	{"internal/clients", 2},
 	{"internal/portmap", 2},
 	{"internal/iomutex", 0},
 	{"internal/pipenet", 0},

@@ -20,6 +20,7 @@ type Kind string
 // Kinds of event.
 const (
 	KindChange      Kind = "change"
+	KindClient      Kind = "client"
 	KindElection    Kind = "election"
 	KindMirror      Kind = "mirror"
 	KindNode        Kind = "node"
@@ -105,6 +106,9 @@ func (e *Event) resource() Resource {
 }
 
 func (e *Event) sameSubject(other *Event) bool {
+	if e.Kind == KindClient {
+		return e.Key == other.Key
+	}
 	if r := e.resource(); r.Type != "" {
 		return r.Name != "" && r == other.resource()
 	}

@@ -1,0 +1,137 @@
+package clients
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/streamhouse/streamhouse/internal/events"
+)
+
+const (
+	maxProducersPerMinute   = 60
+	maxConnectionsPerMinute = 300
+	minFaultsPerMinute      = 10
+)
+
+// mistake is a kind of finding.
+type mistake struct {
+	kind string
+	// measure returns the evidence, and whether it meets the condition.
+	measure func(a *activity) (evidence float64, holds bool)
+	// detail formats the evidence.
+	detail string
+	remedy string
+}
+
+var mistakes = [...]mistake{
+	{
+		kind: "producer_churn", detail: "it creates %.0f producers a minute",
+		measure: func(a *activity) (float64, bool) {
+			return a.perMinute(newProducers), a.perMinute(newProducers) > maxProducersPerMinute
+		},
+		remedy: "Create one producer when the application starts, and share it between requests. " +
+			"The cluster keeps state for each producer that has written.",
+	},
+	{
+		kind: "connection_churn", detail: "it opens %.0f connections a minute",
+		measure: func(a *activity) (float64, bool) {
+			return a.perMinute(newConnections), a.perMinute(newConnections) > maxConnectionsPerMinute
+		},
+		remedy: "Create one client when the application starts, and keep it open. " +
+			"If the application does that, check whether it keeps restarting, or whether a proxy closes its connections.",
+	},
+	{
+		kind: "failing", detail: "%.0f%% of its requests fail",
+		measure: func(a *activity) (float64, bool) {
+			// A client can fail before it gets to write, read or commit, so it may have more faults than operations.
+			share := a.counts[faults] / max(a.counts[operations], a.counts[faults], 1)
+			return 100 * share, a.perMinute(faults) >= minFaultsPerMinute && share > 0.5
+		},
+		remedy: "Fix the cause of its last error, which `streamhouse client describe` explains, or stop the client.",
+	},
+	{
+		kind: "throttled", detail: "quotas delay it %.0f%% of the time",
+		measure: func(a *activity) (float64, bool) { return 100 * a.throttledShare(), a.throttledShare() > 0.5 },
+		remedy:  "Reduce the traffic of the user's clients, or raise the user's quota.",
+	},
+}
+
+// condition tracks one mistake of one client. The zero value means that the client does not make it.
+type condition struct {
+	sinceMs, lastHeldMs int64
+	evidence            float32
+	found               bool // the condition has held for long enough to be a finding
+}
+
+type conditions [len(mistakes)]condition
+
+// evaluateLocked starts and ends findings. The caller holds sampleMu.
+func (t *Table) evaluateLocked(active map[identity]*activity, now time.Time) {
+	for who, a := range active {
+		for i := range mistakes {
+			if evidence, holds := mistakes[i].measure(a); holds {
+				if t.conditions[who] == nil {
+					t.conditions[who] = new(conditions)
+				}
+				c := &t.conditions[who][i]
+				c.sinceMs, c.lastHeldMs, c.evidence = cmp.Or(c.sinceMs, now.UnixMilli()), now.UnixMilli(), float32(evidence)
+			}
+		}
+	}
+	delayMs := (t.cfg.FindingDelay - tickInterval).Milliseconds() // A sample that is slightly early still counts.
+	for _, who := range slices.SortedFunc(maps.Keys(t.conditions), identity.compare) {
+		all := t.conditions[who]
+		for i := range all {
+			switch c := &all[i]; {
+			case c.lastHeldMs == now.UnixMilli():
+				if !c.found && c.lastHeldMs-c.sinceMs >= delayMs {
+					c.found = true
+					t.recordEvent(who, &mistakes[i], c)
+				}
+			case !c.found:
+				*c = condition{}
+			case now.UnixMilli()-c.lastHeldMs >= delayMs:
+				*c = condition{}
+				t.recordEvent(who, &mistakes[i], c)
+			}
+		}
+		if *all == (conditions{}) {
+			delete(t.conditions, who)
+		}
+	}
+}
+
+func (i identity) compare(other identity) int {
+	return cmp.Or(strings.Compare(i.name, other.name), strings.Compare(i.user, other.user))
+}
+
+// recordEvent records the start or the end of a finding. The event names no topic and no group, so everyone who may
+// list the clients may see it.
+func (t *Table) recordEvent(who identity, m *mistake, c *condition) {
+	subject := `Client "` + escape(who.name) + `"`
+	if who.user != "" {
+		subject += " of user " + escape(who.user)
+	}
+	subject = strings.ReplaceAll(subject, "{", `\x7b`) // A name must not pass for a placeholder.
+	e := events.Event{Kind: events.KindClient, Node: t.cfg.NodeID, Key: fmt.Sprintf("client/%s/%t/%s", m.kind, c.found, subject)}
+	if c.found {
+		e.Severity = events.Warning
+		e.Message = fmt.Sprintf("%s has the finding %s on %s: %s. %s", subject, m.kind, events.Witnesses, m.describe(c), m.remedy)
+	} else {
+		e.Message = fmt.Sprintf("%s no longer has the finding %s on %s.", subject, m.kind, events.Witnesses)
+	}
+	t.cfg.Events.Record(e)
+}
+
+func (m *mistake) describe(c *condition) string { return fmt.Sprintf(m.detail, c.evidence) }
+
+// escape replaces quotes, backslashes and the characters that are not printable with Go's escape sequences.
+func escape(s string) string {
+	quoted := strconv.Quote(s)
+	return quoted[1 : len(quoted)-1]
+}
