@@ -277,6 +277,7 @@ var Methods = map[string]Method{
 	// The HTTP API: the cluster.
 	HTTPAPI + "GetCluster":        {Permissions: []Permission{DescribeCluster}, Diagnostic: true},
 	HTTPAPI + "ListClusterEvents": {Permissions: []Permission{DescribeCluster}, Diagnostic: true},
+	HTTPAPI + "ListClients":       {Permissions: []Permission{DescribeCluster}, Diagnostic: true},
 	HTTPAPI + "GetClusterStorage": {Permissions: []Permission{DescribeCluster}},
 	HTTPAPI + "CordonNode":        {Permissions: []Permission{AlterCluster}},
 	HTTPAPI + "UncordonNode":      {Permissions: []Permission{AlterCluster}},

@@ -129,6 +129,8 @@ var routeProbes = map[string]routeProbe{
 	"POST /subjects/versions": {query: "subject={topic}", body: probeVersion, before: []string{"DELETE /subjects?subject={topic}"}},
 	"POST /subjects/check":    {query: "subject={topic}", body: probeVersion, unaudited: true},
 
+	"GET /clients": {},
+
 	"GET /cluster":                            {},
 	"GET /cluster/events":                     {},
 	"GET /cluster/storage":                    {},

@@ -116,6 +116,7 @@ func New(cfg Config) *Server {
 	s.registerGroups()
 	s.registerQueues()
 	s.registerTransactions()
+	s.registerClients()
 	s.registerCluster()
 	s.registerMoves()
 	s.registerBalance()
