@@ -76,6 +76,12 @@ func (m Admin) Whoami(ctx context.Context) (access.Mode, Principal, error) {
 	return s.Mode(), p, err
 }
 
+// MayDescribeCluster reports whether the caller can describe the cluster without a denial, even one that is only
+// audited. It neither blocks nor audits.
+func (m Admin) MayDescribeCluster(ctx context.Context) bool {
+	return m.a.decide(callOf(ctx), accessCheck{op: access.Describe, resource: access.Cluster}) == nil
+}
+
 // SetMode sets the security mode. Only an administrator can enable enforcement, so at least one user still has access
 // afterward.
 func (m Admin) SetMode(ctx context.Context, mode access.Mode) error {

@@ -15,12 +15,15 @@ type Security struct {
 	User string
 	// Admin reports whether the user is an administrator.
 	Admin bool
+	// MayDescribeCluster reports whether this client can describe the cluster without a denial, even one that is only
+	// audited. Nodes before version 0.6.0 leave it false.
+	MayDescribeCluster bool
 }
 
 // Security returns the cluster's security mode and the user that this client is authenticated as.
 func (a *Admin) Security(ctx context.Context) (Security, error) {
 	res, err := request(ctx, a.c, idempotent, api.GetSecurity, &streamhousev1.GetSecurityRequest{})
-	return Security{res.GetMode(), res.GetUser(), res.GetAdmin()}, err
+	return Security{res.GetMode(), res.GetUser(), res.GetAdmin(), res.GetMayDescribeCluster()}, err
 }
 
 // ClusterName returns the value of the cluster's --cluster-name, or "" if the node is too old to report it. Unlike

@@ -48,7 +48,7 @@ it is denied. Only an administrator can enable enforcement.`,
 				user += ", administrator"
 			}
 			rows.Add(s.Mode, user)
-			return output.Write(a.stdout, c.format, securityJSON(s), rows, []string{s.Mode})
+			return output.Write(a.stdout, c.format, securityJSON{s.Mode, s.User, s.Admin}, rows, []string{s.Mode})
 		}),
 	})
 }

@@ -23,7 +23,9 @@ var _ streamhousev1.SecurityServiceServer = (*securityService)(nil)
 // GetSecurity implements streamhousev1.SecurityServiceServer.
 func (s *securityService) GetSecurity(ctx context.Context, _ *streamhousev1.GetSecurityRequest) (*streamhousev1.GetSecurityResponse, error) {
 	mode, p, err := s.admin.Whoami(ctx)
-	return &streamhousev1.GetSecurityResponse{Mode: string(mode), User: p.User, Admin: p.Admin, ClusterName: s.clusterName}, err
+	return &streamhousev1.GetSecurityResponse{
+		Mode: string(mode), User: p.User, Admin: p.Admin, ClusterName: s.clusterName, MayDescribeCluster: s.admin.MayDescribeCluster(ctx),
+	}, err
 }
 
 // SetSecurityMode implements streamhousev1.SecurityServiceServer.

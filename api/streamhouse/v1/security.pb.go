@@ -68,9 +68,12 @@ type GetSecurityResponse struct {
 	// Whether the user is an administrator.
 	Admin bool `protobuf:"varint,3,opt,name=admin,proto3" json:"admin,omitempty"`
 	// The value of --cluster-name. Older nodes leave it empty.
-	ClusterName   string `protobuf:"bytes,4,opt,name=cluster_name,json=clusterName,proto3" json:"cluster_name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ClusterName string `protobuf:"bytes,4,opt,name=cluster_name,json=clusterName,proto3" json:"cluster_name,omitempty"`
+	// Whether the caller can describe the cluster without a denial, even one that is only audited. Older nodes leave it
+	// false.
+	MayDescribeCluster bool `protobuf:"varint,5,opt,name=may_describe_cluster,json=mayDescribeCluster,proto3" json:"may_describe_cluster,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetSecurityResponse) Reset() {
@@ -129,6 +132,13 @@ func (x *GetSecurityResponse) GetClusterName() string {
 		return x.ClusterName
 	}
 	return ""
+}
+
+func (x *GetSecurityResponse) GetMayDescribeCluster() bool {
+	if x != nil {
+		return x.MayDescribeCluster
+	}
+	return false
 }
 
 // SetSecurityModeRequest is the request for SetSecurityMode.
@@ -1537,12 +1547,13 @@ var File_streamhouse_v1_security_proto protoreflect.FileDescriptor
 const file_streamhouse_v1_security_proto_rawDesc = "" +
 	"\n" +
 	"\x1dstreamhouse/v1/security.proto\x12\x0estreamhouse.v1\"\x14\n" +
-	"\x12GetSecurityRequest\"v\n" +
+	"\x12GetSecurityRequest\"\xa8\x01\n" +
 	"\x13GetSecurityResponse\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05admin\x18\x03 \x01(\bR\x05admin\x12!\n" +
-	"\fcluster_name\x18\x04 \x01(\tR\vclusterName\",\n" +
+	"\fcluster_name\x18\x04 \x01(\tR\vclusterName\x120\n" +
+	"\x14may_describe_cluster\x18\x05 \x01(\bR\x12mayDescribeCluster\",\n" +
 	"\x16SetSecurityModeRequest\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\"\x19\n" +
 	"\x17SetSecurityModeResponse\"\x9e\x01\n" +
