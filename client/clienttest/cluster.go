@@ -109,6 +109,8 @@ type Node struct {
 	// QuotaTime is reported in the response to each write in a stream, as if a quota throttled the user. It does not
 	// slow the node down.
 	QuotaTime time.Duration
+	// Clients returns the response to ListClients, because the node does not count its clients.
+	Clients func(*streamhousev1.ListClientsRequest) *streamhousev1.ListClientsResponse
 
 	addr    string
 	server  *grpc.Server
