@@ -55,7 +55,8 @@ leaves less than 512 MiB for each node, the nodes run with --low-memory.
 
 With --demo, the command also writes about 35 records per second to six topics, and reads
 them in three consumer groups and a queue. One group lags, because it is slow on one
-partition. Some of the queue's jobs fail, and become dead letters.`,
+partition. Some of the queue's jobs fail, and become dead letters. One client opens a
+connection for each request, which "client list" soon reports as a finding.`,
 		Example: `  streamhouse dev
   streamhouse dev --demo
   streamhouse dev --nodes 1 --create-topics orders:3,prices:6:cleanup.policy=compact
@@ -187,6 +188,7 @@ func (a *app) showCluster(cfg dev.Config, c *dev.Cluster, nodes []*dev.Node, wit
 	if withDemo {
 		a.logf("  demo     %s group describe %s", binaryName, demo.LaggingGroup)
 		a.logf("  queue    %s queue describe %s", binaryName, demo.Queue)
+		a.logf("  client   %s client describe %s", binaryName, demo.MisbehavingClient)
 	}
 	if last := nodes[len(nodes)-1]; len(nodes) > 1 && !cfg.Exposed() { // A container's process IDs mean nothing outside it.
 		a.logf("  fail     kill -9 %d (node %s); to start it again, %s", last.PID, last.ID, cfg.RestartHint)

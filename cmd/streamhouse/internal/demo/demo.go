@@ -115,6 +115,11 @@ func (w *Workload) Run(ctx context.Context) {
 			w.logf("demo: the worker of queue %s has stopped: %v", Queue, err)
 		}
 	})
+	wg.Go(func() {
+		if err := w.runStockCheck(ctx); err != nil {
+			w.logf("demo: client %s has stopped: %v", MisbehavingClient, err)
+		}
+	})
 	w.produce(ctx)
 	wg.Wait()
 	_ = w.client.Close() // nothing depends on the last records

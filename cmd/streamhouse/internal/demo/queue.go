@@ -66,8 +66,15 @@ func sendError(to []byte) error {
 
 // runMailer works on the queue until ctx is done or the queue is deleted.
 func (w *Workload) runMailer(ctx context.Context) error {
-	worker, err := client.NewWorker(w.client, client.WorkerConfig{
-		Queue: Queue, Name: Queue + "-1", Concurrency: mailerConcurrency, ShutdownTimeout: closeTimeout,
+	cfg := w.cfg
+	cfg.ClientID = Queue + "-1"
+	cl, err := client.New(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = cl.Close() }() // the worker has stopped
+	worker, err := client.NewWorker(cl, client.WorkerConfig{
+		Queue: Queue, Name: cfg.ClientID, Concurrency: mailerConcurrency, ShutdownTimeout: closeTimeout,
 	})
 	if err != nil {
 		return err

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	ordersTopic = "orders"
-	logsTopic   = "app-logs"
+	ordersTopic    = "orders"
+	logsTopic      = "app-logs"
+	inventoryTopic = "inventory"
 	// firstOrder is the number of the first order in a new cluster.
 	firstOrder = 1000
 )
@@ -40,7 +41,7 @@ var topics = []topic{
 	{"sensor-readings", 2, oneHour, 4, 17 * time.Minute, (*generator).reading},
 	{paymentsTopic, 2, oneHour, 2, 19 * time.Minute, (*generator).payment},
 	{emailsTopic, 2, oneHour, 1, 3 * time.Minute, (*generator).email},
-	{"inventory", 1, compacted, 2, 13 * time.Minute, (*generator).stockLevel},
+	{inventoryTopic, 1, compacted, 2, 13 * time.Minute, (*generator).stockLevel},
 }
 
 var products = []struct {
