@@ -129,7 +129,7 @@ with SIGABRT, which shells report as 134.`,
 		a.serverCommand(), a.devCommand(), a.tlsCommand(), a.profileCommand(),
 		a.topicCommand(), a.partitionCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.queueCommand(), a.txnCommand(),
 		a.schemaCommand(), a.mirrorCommand(), a.userCommand(), a.tokenCommand(), a.aclCommand(), a.quotaCommand(),
-		a.clusterCommand(), a.healthCommand(), a.segmentCommand(), a.benchCommand(), a.versionCommand(), a.completionCommand(),
+		a.clientCommand(), a.clusterCommand(), a.healthCommand(), a.segmentCommand(), a.benchCommand(), a.versionCommand(), a.completionCommand(),
 	)
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetHelpCommand(helpCommand(root))

@@ -47,7 +47,7 @@ asks for confirmation on a terminal, and otherwise requires --yes.`,
 			case !cancel && !yes && !output.IsTerminal(a.stdin):
 				return usagef("a cluster of one node has no redundancy; confirm the shrink with --yes")
 			}
-			prompt := func() error { return a.confirmShrink(ctx, c.description, node) }
+			prompt := func(context.Context, *client.Admin) error { return a.confirmShrink(ctx, c.description, node) }
 			return c.withConfirmedAdmin(ctx, a, !cancel && !yes, prompt, func(ctx context.Context, admin *client.Admin) error {
 				return a.shrinkTo(ctx, admin, c.format, node, wait)
 			})

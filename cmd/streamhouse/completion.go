@@ -63,7 +63,8 @@ func argumentFinders() map[string][]finder {
 		"group describe": {findGroups}, "group reset": {findGroups}, "group delete": {findGroups},
 		"queue describe": queue, "queue alter": queue, "queue reset": queue, "queue delete": queue,
 		"queue receive": queue, "queue unsettled": queue, "queue redrive": queue,
-		"txn describe": {findTransactions}, "txn abort": {findTransactions},
+		"client describe": {findClients},
+		"txn describe":    {findTransactions}, "txn abort": {findTransactions},
 		"schema list": subject, "schema get": subject, "schema register": subject, "schema check": subject,
 		"schema delete": subject, "schema config": subject, "schema mode": subject,
 		"mirror status": mirror, "mirror verify": mirror, "mirror pause": mirror, "mirror resume": mirror,
@@ -89,6 +90,7 @@ func flagFinders() map[string]finder {
 		"subject": findSubjects, "key-subject": findSubjects, "value-subject": findSubjects,
 		"topics": findMirrorTopics, "exclude-topics": findMirrorTopics, "groups": nil, "exclude-groups": nil, "map-principal": nil, "source": nil, "secret": nil,
 		"dead-letter-topic": findTopics, "add-topic": findTopics, "remove-topic": findTopics,
+		"sort": words(clientOrders...), "since": nil, "host": nil,
 	}
 }
 
@@ -228,6 +230,11 @@ func findTransactions(ctx context.Context, admin *client.Admin, _ []string) ([]s
 func findGroups(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
 	groups, err := admin.ListGroups(ctx)
 	return mapStrings(groups, func(g client.GroupSummary) string { return groupNameText(g.Name) }), err
+}
+
+func findClients(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
+	list, err := admin.ListClients(ctx, client.ClientFilter{Since: clientRetention, Limit: maxClients})
+	return slices.Compact(slices.Sorted(slices.Values(mapStrings(list.Clients, clientName)))), err
 }
 
 func findQueues(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {

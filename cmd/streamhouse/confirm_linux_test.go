@@ -93,3 +93,26 @@ func TestPermanentDeletionAppliesOnlyToTheTopicOfItsPrompt(t *testing.T) {
 		require.Equal(t, c.trash, regexp.MustCompile(`ababab\w\w`).FindString(s.topic("list --deleted").stdout))
 	}
 }
+
+func TestDeletionPromptNamesTheRecentUsers(t *testing.T) {
+	const older = "older"
+	for response, want := range map[string]string{
+		strings.ReplaceAll(exampleClients, "orders", "t"): `Topic t was written by checkout-\* \(user shop, \w+ ago\) and export \(user test, .*\.
+Topic t was read by checkout-\* \(user shop, \w+ ago\) and export \(user batch, .*\.`,
+		hostileClient + `missing_nodes: "n2"`: `Topic t was read by "a\\x1b\[2J\\nforged .*\nOther clients may use it too: the clients of node n2 .*`,
+		`restarted_nodes: "n1"`:               `No writer or reader of topic t is known, but there may be some: node n1 started .*`,
+		"":                                    `No client has written or read topic t in the last 7d\.`,
+		older:                                 `It is unknown who uses topic t: the node runs a version that does not count clients.*`,
+	} {
+		s := newShell(t, "t")
+		if response != older {
+			s.serveClients(response)
+		}
+		tty, keyboard := openTerminal(t)
+		_, err := keyboard.WriteString("yes\n")
+		require.NoError(t, err)
+		var stdout, stderr strings.Builder
+		require.Equal(t, exitOK, s.execute(t.Context(), strings.Fields("topic delete t --permanent"), tty, &stdout, &stderr))
+		require.Regexp(t, "\n"+want+"\nIts records cannot be restored", stderr.String())
+	}
+}

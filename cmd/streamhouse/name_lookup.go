@@ -79,13 +79,17 @@ type nameList struct {
 
 // lookUpNames runs fn with a context that leaves most of the remaining time to the command.
 func (a *app) lookUpNames(ctx context.Context, admin *client.Admin, fn func(context.Context, *nameLookup)) {
-	timeout := a.lookupTimeout
+	ctx, cancel := withPartOfTimeout(ctx, a.lookupTimeout)
+	defer cancel()
+	fn(ctx, &nameLookup{admin: admin, lists: make(map[*nameKind]nameList)})
+}
+
+// withPartOfTimeout returns a context that expires after timeout, or after a quarter of the time that ctx has left.
+func withPartOfTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)/4)
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	fn(ctx, &nameLookup{admin: admin, lists: make(map[*nameKind]nameList)})
+	return context.WithTimeout(ctx, timeout)
 }
 
 func (l *nameLookup) list(ctx context.Context, kind *nameKind) nameList {

@@ -42,7 +42,9 @@ confirmation on a terminal, and otherwise requires --yes.`,
 			if permanent && !yes && !output.IsTerminal(a.stdin) {
 				return usagef("--permanent cannot be undone; confirm it with --yes")
 			}
-			prompt := func() error { return a.confirmPermanentDelete(ctx, c.description, args[0], version) }
+			prompt := func(context.Context, *client.Admin) error {
+				return a.confirmPermanentDelete(ctx, c.description, args[0], version)
+			}
 			return c.withConfirmedAdmin(ctx, a, permanent && !yes, prompt, func(ctx context.Context, admin *client.Admin) error {
 				deleted, err := admin.DeleteSchemaVersions(ctx, args[0], version, permanent)
 				if err != nil {

@@ -33,6 +33,8 @@ type topicJSON struct {
 	Mirror string `json:"mirror,omitempty"`
 	// ConfigNotes explains the configs whose values cannot take effect. Only topic describe has it.
 	ConfigNotes map[string]string `json:"config_notes,omitempty"`
+	// Clients is the output of client list --topic. Only topic describe has it, and omits it if it is unknown.
+	Clients *clientListJSON `json:"clients,omitempty"`
 }
 
 type partitionJSON struct {
@@ -131,7 +133,7 @@ By default, schema validation uses the subject NAME-value.`,
 				if err != nil {
 					return err
 				}
-				return a.writeTopic(c.format, t, topicEnds{}, nil, false)
+				return a.writeTopic(c.format, t, nil)
 			})
 		}),
 	}
@@ -156,7 +158,10 @@ earlier, VISIBLE END shows where. In JSON, they are log_end_offset and high_wate
 For a topic with cleanup.policy=compact, another table shows the offset below which each key
 has one record, the share of the uploaded bytes that is not compacted yet, the last pass, the
 tombstones that await their removal, and what the next pass is waiting for. If the topic's
-compaction is held since an upgrade, the command says how to enable it.`,
+compaction is held since an upgrade, the command says how to enable it.
+
+The last table has the clients of the last 24 hours that have written or read the topic. It
+needs the describe permission on the cluster, and is omitted if no such client is known.`,
 		Example: `  streamhouse topic describe events
   streamhouse topic describe events -o json | jq '.partition_details[].log_end_offset'`,
 		Args: exactArgs("NAME"),
@@ -165,13 +170,16 @@ compaction is held since an upgrade, the command says how to enable it.`,
 			if err != nil {
 				return err
 			}
-			ends, err := listEnds(ctx, admin, args[0])
-			err = clienterr.StripAddress(err)
-			if err != nil {
-				a.logf("failed to get the high watermarks: %v", err)
-				return a.writeTopic(c.format, t, ends, nil, true)
+			var details topicDetails
+			if c.format != output.Value { // This comes first, because a partition without a leader uses up the timeout.
+				details.clients = a.findTopicClients(ctx, admin, t.Name)
 			}
-			return a.writeTopic(c.format, t, ends, a.findBlockers(ctx, admin, t.Name), true)
+			if details.ends, err = listEnds(ctx, admin, t.Name); err != nil {
+				a.logf("failed to get the high watermarks: %v", clienterr.StripAddress(err))
+			} else {
+				details.blockers = a.findBlockers(ctx, admin, t.Name)
+			}
+			return a.writeTopic(c.format, t, &details)
 		}),
 	})
 }
@@ -193,15 +201,23 @@ func listEnds(ctx context.Context, admin *client.Admin, topic string) (ends topi
 	return ends, nil
 }
 
-// writeTopic prints a topic.
-func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blockers map[int32]*blockerJSON, details bool) error {
+// topicDetails is what topic describe adds to the metadata of a topic. A field is empty if it is unknown.
+type topicDetails struct {
+	ends     topicEnds
+	blockers map[int32]*blockerJSON
+	clients  *client.ClientList
+}
+
+// writeTopic prints a topic. Without details, it prints a single row.
+func (a *app) writeTopic(f output.Format, t client.Topic, details *topicDetails) error {
 	j := newTopicJSON(t.Name, t.ID, t.Created, t.Config)
 	j.Partitions, j.CompactionHeld, j.Mirror = len(t.Partitions), t.CompactionHeld, t.Mirror
-	if !details {
+	if details == nil {
 		rows := a.newTable("NAME", "PARTITIONS", "CREATED", "CONFIG")
 		rows.Add(j.Name, j.Partitions, j.Created, j.configText())
 		return output.Write(a.stdout, f, j, rows, []string{j.Name})
 	}
+	ends, blockers := details.ends, details.blockers
 	rows := a.newTable("PARTITION", "SHARD", "LEADER", "REPLICAS", "LOG START", "HIGH WATERMARK", "UPLOADED END", "SEGMENTS", "SEGMENT BYTES")
 	for _, p := range t.Partitions {
 		pj := partitionJSON{
@@ -230,6 +246,9 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blocke
 			notes.Add(key, a.style.Warn(note))
 		}
 	}
+	if details.clients != nil {
+		j.Clients = new(newClientListJSON(*details.clients))
+	}
 	if f != output.Table {
 		return output.Write(a.stdout, f, j, nil, []string{j.Name})
 	}
@@ -244,7 +263,10 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blocke
 	if err := a.appendTables(rows, notes, a.blockersTable(j.Details)); err != nil {
 		return err
 	}
-	return a.writeCompaction(t, time.Now())
+	if err := a.writeCompaction(t, time.Now()); err != nil || details.clients == nil {
+		return err
+	}
+	return a.writeTopicClients(*details.clients, t.Name, time.Now())
 }
 
 func (a *app) topicAlter() *cobra.Command {
@@ -290,7 +312,7 @@ rejects every change that can delete records, as well as trims and the deletion 
 				if compact {
 					a.logf("compaction of topic %s is enabled; follow its progress with streamhouse topic describe %[1]s", t.Name)
 				}
-				return a.writeTopic(c.format, t, topicEnds{}, nil, false)
+				return a.writeTopic(c.format, t, nil)
 			})
 		}),
 	}

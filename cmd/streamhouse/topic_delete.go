@@ -41,7 +41,7 @@ command says when that window ends, or that the deletion is permanent.
 --permanent skips the window. With --id, it ends the window of a topic in the trash, and leaves
 a live topic of that name alone. Without --id, it fails if the trash has a topic of that name.
 This cannot be undone, so the command asks for confirmation on a terminal, and otherwise
-requires --yes.`,
+requires --yes. The prompt names the clients that have recently written or read a live topic.`,
 		Example: `  streamhouse topic delete events
   streamhouse topic delete events --permanent
   streamhouse topic delete events --permanent --id 6f1c09d2 --yes`,
@@ -100,19 +100,20 @@ func restoreHint(name string, id uuid.UUID, expires time.Time) string {
 // request has the full ID of the topic that the prompt described, because another one may have taken its place by then.
 func (a *app) deleteTopicPermanently(ctx context.Context, c *connection, name, id string, ask bool) error {
 	options := client.PermanentDeletionOptions{ID: id, DeletedOnly: id != ""}
-	return c.withDestructiveAdmin(ctx, a, func(lookupCtx context.Context, admin *client.Admin) error {
-		if ask {
-			found, what, err := describeForDeletion(lookupCtx, admin, name, id)
-			if err != nil {
-				return err
-			}
-			options.ID = found.String()
-			if err := a.confirmDeletion(ctx, "Its records cannot be restored afterward.", what, c.description); err != nil {
-				return err
+	prompt := func(lookupCtx context.Context, admin *client.Admin) error {
+		found, what, err := describeForDeletion(lookupCtx, admin, name, id)
+		if err != nil {
+			return err
+		}
+		options.ID = found.String()
+		if id == "" { // The users of a name belong to the live topic, not to one in the trash.
+			for _, line := range describeRecentUsers(lookupCtx, admin, name, time.Now()) {
+				a.logf("%s", output.EscapeLine(line))
 			}
 		}
-		ctx, cancel := context.WithTimeout(ctx, c.timeout) // The time that the user takes does not count.
-		defer cancel()
+		return a.confirmDeletion(ctx, "Its records cannot be restored afterward.", what, c.description)
+	}
+	return c.withConfirmedAdmin(ctx, a, ask, prompt, func(ctx context.Context, admin *client.Admin) error {
 		deleted, err := admin.DeleteTopicPermanently(ctx, name, options)
 		if err != nil {
 			return err

@@ -56,7 +56,7 @@ func (a *app) writeCompaction(t client.Topic, now time.Time) error {
 			dirty = fmt.Sprintf("%.0f%%", math.Floor(100*c.DirtyRatio))
 		}
 		if !c.LastPass.IsZero() {
-			lastPass = units.FormatAge(now.Sub(c.LastPass)) + " ago"
+			lastPass = agoText(c.LastPass, now)
 		}
 		rows.Add(p.Number, c.CompactedEndOffset, dirty, lastPass, tombstonesText(c, now), c.Explanation)
 	}

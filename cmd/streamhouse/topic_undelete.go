@@ -209,18 +209,23 @@ func describeRestore(r client.RestoredTopic, executed bool) []string {
 	return lines
 }
 
-// maxNamesInLine limits the names in a line of a restore. The JSON output has all of them.
+// maxNamesInLine limits the names in a line. The JSON output has all of them.
 const maxNamesInLine = 10
 
 // describeNames returns a phrase such as "groups audit and billing". names must not be empty.
 func describeNames(noun string, names []string) string {
+	return output.Plural(len(names), noun) + " " + joinNames(names, len(names))
+}
+
+// joinNames returns a phrase such as "a, b and 3 more" for the first names of a total. names must not be empty.
+func joinNames(names []string, total int) string {
 	shown := mapStrings(names[:min(len(names), maxNamesInLine)], groupNameText)
-	if more := len(names) - len(shown); more > 0 {
+	if more := total - len(shown); more > 0 {
 		shown = append(shown, fmt.Sprintf("%d more", more))
 	}
 	text := shown[len(shown)-1]
 	if len(shown) > 1 {
 		text = strings.Join(shown[:len(shown)-1], ", ") + " and " + text
 	}
-	return output.Plural(len(names), noun) + " " + text
+	return text
 }
