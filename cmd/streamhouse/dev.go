@@ -56,7 +56,8 @@ leaves less than 512 MiB for each node, the nodes run with --low-memory.
 With --demo, the command also writes about 35 records per second to six topics, and reads
 them in three consumer groups and a queue. One group lags, because it is slow on one
 partition. Some of the queue's jobs fail, and become dead letters. One client opens a
-connection for each request, which "client list" soon reports as a finding.`,
+connection for each request, which "client list" reports as a finding within a minute, because
+the nodes run with --client-finding-delay 20s.`,
 		Example: `  streamhouse dev
   streamhouse dev --demo
   streamhouse dev --nodes 1 --create-topics orders:3,prices:6:cleanup.policy=compact
@@ -75,6 +76,9 @@ connection for each request, which "client list" soon reports as a finding.`,
 					return usagef("--create-topics: %s", err)
 				}
 				cfg.ServerArgs = append([]string{"--create-topics", list}, args...)
+			}
+			if withDemo { // Nobody waits three minutes for a demo.
+				cfg.ServerArgs = append([]string{"--client-finding-delay", "20s"}, cfg.ServerArgs...)
 			}
 			if withLogs {
 				cfg.Logs = a.stderr
@@ -123,7 +127,7 @@ func (a *app) runDev(ctx context.Context, cfg dev.Config, withDemo bool) error {
 		return usagef("%s", err)
 	}
 	return c.Run(ctx, func(ctx context.Context, nodes []*dev.Node) error {
-		clientCfg := client.Config{TLSFiles: client.TLSFiles(c.UserFiles())}
+		clientCfg := client.Config{ClientID: clientID, TLSFiles: client.TLSFiles(c.UserFiles())}
 		for _, n := range nodes {
 			clientCfg.Addrs = append(clientCfg.Addrs, n.LocalGRPCAddr)
 		}

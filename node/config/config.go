@@ -110,8 +110,7 @@ type Config struct {
 	MetricsTopics topiclabel.Filter
 	// MetricsClients selects the clients that have their own metric series. The zero value selects none.
 	MetricsClients topiclabel.Filter
-	// FindingDelay, if not 0, replaces the time after which a client's mistake becomes a finding. It has no setting,
-	// because only a demonstration needs it.
+	// FindingDelay is the time after which a client's mistake becomes a finding.
 	FindingDelay time.Duration
 	// MetricsLagSeries limits the series of each metric of consumer lag. Zero means no limit.
 	MetricsLagSeries int
@@ -256,6 +255,7 @@ func (c *Config) tuningSettings() []setting {
 		{"balance-interval", duration(&c.BalanceInterval, time.Second, 24*time.Hour), "5m", "time between two checks of the balancer; it acts on an imbalance after three checks, and leaves a moved partition in place for six"},
 
 		{"metrics-clients", topicFilter(&c.MetricsClients), "", "clients whose full name matches this regular expression get their own metric series, up to 1000; the rest are aggregated as (other) (default: no series by client)"},
+		{"client-finding-delay", duration(&c.FindingDelay, 10*time.Second, time.Hour), "3m", "time for which a client must keep making a mistake before a finding starts, and avoid it before the finding ends"},
 		{"metrics-lag-series", number(&c.MetricsLagSeries, 10_000_000), "0", "maximum number of series that the node exports for each metric of consumer lag; it keeps the worst partitions; 0 means unlimited"},
 		{"metrics-topics", topicFilter(&c.MetricsTopics), "", "topics whose full name matches this regular expression get their own metric series; the rest are aggregated as (other) (default: all topics)"},
 		{"log-format", choice(&c.LogFormat, "text", "json"), "text", "log format"},

@@ -63,7 +63,7 @@ func TestLoadDefaults(t *testing.T) {
 		Raft:         replica.Timeouts{Heartbeat: time.Second, Election: time.Second, Lease: 500 * time.Millisecond},
 		ReplaceAfter: 10 * time.Minute, ObjectStorePrice: 0.023, ObjectGrace: time.Hour, GenerationInterval: time.Hour, PageEntries: 4096,
 		MergeBytesPerSecond: 32 << 20, MergeMemory: 256 << 20, MirrorMemory: 256 << 20, PurgeWithin: 24 * time.Hour,
-		ScrubBytesPerSecond: 8 << 20, ScrubInterval: 7 * 24 * time.Hour, BalanceInterval: 5 * time.Minute,
+		ScrubBytesPerSecond: 8 << 20, ScrubInterval: 7 * 24 * time.Hour, BalanceInterval: 5 * time.Minute, FindingDelay: 3 * time.Minute,
 		InitialSecurity: "off", OIDC: auth.OIDC{Claim: "sub"}, LogFormat: "text", LogLevel: "info", TLS: certs.Settings{Mode: "off", NodeName: "node.streamhouse.streamhouse"},
 	}, c)
 }
