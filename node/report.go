@@ -33,6 +33,7 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		ReplicaProblem:     n.shards.ReplicaProblem,
 		LinkFaults:         links.Faults,
 		Busy:               n.busy,
+		HeaviestClient:     n.clients.Heaviest,
 		Delayed:            func() bool { return n.gossip.Fitness(n.cfg.NodeID).Busy != 0 },
 		Events:             &n.events,
 		NodeID:             n.cfg.NodeID,

@@ -60,6 +60,8 @@ type Reporter struct {
 	// that its work delays it. Both may be nil.
 	Busy    func() (description, topic string)
 	Delayed func() bool
+	// HeaviestClient returns the client with the most traffic. It is called only while the node is busy, and may be nil.
+	HeaviestClient func() (name, user string)
 	// Events receives the changes in whether the node, whose id is NodeID, accepts writes. It may be nil.
 	Events *events.Log
 	NodeID string
@@ -101,6 +103,9 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	}
 	if r.Busy != nil {
 		out.Busy, out.BusiestTopic = r.Busy()
+	}
+	if out.Busy != "" && r.HeaviestClient != nil {
+		out.HeaviestClient, out.HeaviestClientUser = r.HeaviestClient()
 	}
 	timeout := storeCheckTimeout
 	if r.Delayed != nil && r.Delayed() {

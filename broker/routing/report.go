@@ -42,6 +42,8 @@ type NodeReport struct {
 	LinkFaults []*streamhousev1.LinkFault
 	// Busy describes what the node's own work saturates, and BusiestTopic names the topic with most of its traffic.
 	Busy, BusiestTopic string
+	// HeaviestClient and HeaviestClientUser identify the client with the most traffic on a busy node.
+	HeaviestClient, HeaviestClientUser string
 }
 
 // DiskUsage describes the disk of a node's data directory. LogBytes is the total size of the shard logs on it.
@@ -109,6 +111,7 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
 		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes, ShardLimits: shardLimitsToProto(r.ShardLimits),
 		Busy: r.Busy, BusiestTopic: r.BusiestTopic, History: r.History,
+		HeaviestClient: r.HeaviestClient, HeaviestClientUser: r.HeaviestClientUser,
 		LogOutputBlocked: r.LogOutputBlocked, ConnectionError: r.ConnectionError, LinkFaults: r.LinkFaults,
 		ReplicaError: strings.ToValidUTF8(r.ReplicaError, "?"), // It contains paths, which can be any bytes.
 	}
@@ -119,6 +122,7 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
 		Busy: r.GetBusy(), BusiestTopic: r.GetBusiestTopic(), History: r.GetHistory(),
+		HeaviestClient: r.GetHeaviestClient(), HeaviestClientUser: r.GetHeaviestClientUser(),
 		ShardLimits: shardLimitsFromProto(r.GetShardLimits()), LogOutputBlocked: r.GetLogOutputBlocked(),
 		ConnectionError: r.GetConnectionError(), ReplicaError: r.GetReplicaError(), LinkFaults: r.GetLinkFaults(),
 		Merges: mergeReportFromProto(r.GetMerges()),

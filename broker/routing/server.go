@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
@@ -76,6 +77,8 @@ type ServerConfig struct {
 	Mirrors Mirrors
 	// Events holds this node's recent events. It may be nil.
 	Events *events.Log
+	// Clients counts what this node's clients do. If it is nil, requests for its rows fail.
+	Clients *clients.Table
 	// Sampler holds this node's samples for the charts. If nil, the node has none.
 	Sampler *charts.Sampler
 	// ServeKafka serves a forwarded Kafka request and returns the body of the response. It is nil on a node without a

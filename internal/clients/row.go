@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// counter is an index into counts.
+// counter is an index into counts. Nodes exchange counts by index, so a new counter goes at the end.
 type counter int
 
 const (

@@ -642,9 +642,13 @@ type NodeReport struct {
 	// The topic with the most traffic on a busy node. It is empty if there is none, or if the caller may not describe it.
 	BusiestTopic string `protobuf:"bytes,17,opt,name=busiest_topic,json=busiestTopic,proto3" json:"busiest_topic,omitempty"`
 	// The node's part in keeping a long history. Nodes before feature level 19 do not set it, nor does a node that is starting.
-	History       *HistoryReport `protobuf:"bytes,18,opt,name=history,proto3" json:"history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	History *HistoryReport `protobuf:"bytes,18,opt,name=history,proto3" json:"history,omitempty"`
+	// The name and the user of the client with the most traffic on a busy node, as ListClients shows them. The name is
+	// empty if there is none, and may contain control characters.
+	HeaviestClient     string `protobuf:"bytes,19,opt,name=heaviest_client,json=heaviestClient,proto3" json:"heaviest_client,omitempty"`
+	HeaviestClientUser string `protobuf:"bytes,20,opt,name=heaviest_client_user,json=heaviestClientUser,proto3" json:"heaviest_client_user,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -801,6 +805,20 @@ func (x *NodeReport) GetHistory() *HistoryReport {
 		return x.History
 	}
 	return nil
+}
+
+func (x *NodeReport) GetHeaviestClient() string {
+	if x != nil {
+		return x.HeaviestClient
+	}
+	return ""
+}
+
+func (x *NodeReport) GetHeaviestClientUser() string {
+	if x != nil {
+		return x.HeaviestClientUser
+	}
+	return ""
 }
 
 // HistoryReport describes a node's metadata backups, and its scrubber's pass over the sealed segments.
@@ -1459,8 +1477,8 @@ type ClusterEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The clock of the node that saw the event first, in milliseconds since the Unix epoch.
 	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// "election", "node", "rebalance", "repair", "storage", "transaction", "scaling", "mirror", "queue", "change" or
-	// "trim". Later versions may add kinds.
+	// "election", "node", "rebalance", "repair", "storage", "transaction", "scaling", "mirror", "queue", "change",
+	// "trim" or "client". Later versions may add kinds.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// "info", "warning" or "error".
 	Severity string `protobuf:"bytes,3,opt,name=severity,proto3" json:"severity,omitempty"`
@@ -2821,7 +2839,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
 	"\x06causes\x18\x02 \x03(\tR\x06causes\x12 \n" +
 	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
-	"\brelapses\x18\x04 \x01(\rR\brelapses\"\x93\x06\n" +
+	"\brelapses\x18\x04 \x01(\rR\brelapses\"\xee\x06\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -2843,7 +2861,9 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"linkFaults\x12\x12\n" +
 	"\x04busy\x18\x10 \x01(\tR\x04busy\x12#\n" +
 	"\rbusiest_topic\x18\x11 \x01(\tR\fbusiestTopic\x127\n" +
-	"\ahistory\x18\x12 \x01(\v2\x1d.streamhouse.v1.HistoryReportR\ahistory\"\xd0\x01\n" +
+	"\ahistory\x18\x12 \x01(\v2\x1d.streamhouse.v1.HistoryReportR\ahistory\x12'\n" +
+	"\x0fheaviest_client\x18\x13 \x01(\tR\x0eheaviestClient\x120\n" +
+	"\x14heaviest_client_user\x18\x14 \x01(\tR\x12heaviestClientUser\"\xd0\x01\n" +
 	"\rHistoryReport\x12!\n" +
 	"\fbackup_bytes\x18\x01 \x01(\x03R\vbackupBytes\x12%\n" +
 	"\x0escrub_disabled\x18\x02 \x01(\bR\rscrubDisabled\x12'\n" +

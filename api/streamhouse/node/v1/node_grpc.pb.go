@@ -67,6 +67,7 @@ const (
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
 	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
 	NodeService_GetEvents_FullMethodName          = "/streamhouse.node.v1.NodeService/GetEvents"
+	NodeService_ListClientRows_FullMethodName     = "/streamhouse.node.v1.NodeService/ListClientRows"
 	NodeService_DigestLog_FullMethodName          = "/streamhouse.node.v1.NodeService/DigestLog"
 	NodeService_ChangeMembership_FullMethodName   = "/streamhouse.node.v1.NodeService/ChangeMembership"
 	NodeService_TransferLeadership_FullMethodName = "/streamhouse.node.v1.NodeService/TransferLeadership"
@@ -185,6 +186,8 @@ type NodeServiceClient interface {
 	GetReplicas(ctx context.Context, in *GetReplicasRequest, opts ...grpc.CallOption) (*GetReplicasResponse, error)
 	// GetEvents returns the recent events that this node has seen. Older nodes do not implement it.
 	GetEvents(ctx context.Context, in *GetEventsRequest, opts ...grpc.CallOption) (*GetEventsResponse, error)
+	// ListClientRows returns what this node has counted for its clients. Older nodes do not implement it.
+	ListClientRows(ctx context.Context, in *ListClientRowsRequest, opts ...grpc.CallOption) (*ListClientRowsResponse, error)
 	// DigestLog hashes a range of log entries as they are stored on disk by this node's replica of a Raft group.
 	DigestLog(ctx context.Context, in *DigestLogRequest, opts ...grpc.CallOption) (*DigestLogResponse, error)
 	// ChangeMembership adds, promotes or removes one server of a Raft group. It must be sent to the group's leader.
@@ -658,6 +661,16 @@ func (c *nodeServiceClient) GetEvents(ctx context.Context, in *GetEventsRequest,
 	return out, nil
 }
 
+func (c *nodeServiceClient) ListClientRows(ctx context.Context, in *ListClientRowsRequest, opts ...grpc.CallOption) (*ListClientRowsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListClientRowsResponse)
+	err := c.cc.Invoke(ctx, NodeService_ListClientRows_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) DigestLog(ctx context.Context, in *DigestLogRequest, opts ...grpc.CallOption) (*DigestLogResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DigestLogResponse)
@@ -828,6 +841,8 @@ type NodeServiceServer interface {
 	GetReplicas(context.Context, *GetReplicasRequest) (*GetReplicasResponse, error)
 	// GetEvents returns the recent events that this node has seen. Older nodes do not implement it.
 	GetEvents(context.Context, *GetEventsRequest) (*GetEventsResponse, error)
+	// ListClientRows returns what this node has counted for its clients. Older nodes do not implement it.
+	ListClientRows(context.Context, *ListClientRowsRequest) (*ListClientRowsResponse, error)
 	// DigestLog hashes a range of log entries as they are stored on disk by this node's replica of a Raft group.
 	DigestLog(context.Context, *DigestLogRequest) (*DigestLogResponse, error)
 	// ChangeMembership adds, promotes or removes one server of a Raft group. It must be sent to the group's leader.
@@ -985,6 +1000,9 @@ func (UnimplementedNodeServiceServer) GetReplicas(context.Context, *GetReplicasR
 }
 func (UnimplementedNodeServiceServer) GetEvents(context.Context, *GetEventsRequest) (*GetEventsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetEvents not implemented")
+}
+func (UnimplementedNodeServiceServer) ListClientRows(context.Context, *ListClientRowsRequest) (*ListClientRowsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListClientRows not implemented")
 }
 func (UnimplementedNodeServiceServer) DigestLog(context.Context, *DigestLogRequest) (*DigestLogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DigestLog not implemented")
@@ -1835,6 +1853,24 @@ func _NodeService_GetEvents_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_ListClientRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListClientRowsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).ListClientRows(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_ListClientRows_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).ListClientRows(ctx, req.(*ListClientRowsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_DigestLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DigestLogRequest)
 	if err := dec(in); err != nil {
@@ -2129,6 +2165,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetEvents",
 			Handler:    _NodeService_GetEvents_Handler,
+		},
+		{
+			MethodName: "ListClientRows",
+			Handler:    _NodeService_ListClientRows_Handler,
 		},
 		{
 			MethodName: "DigestLog",
