@@ -164,20 +164,20 @@ func (g *LocalGroup) ExpireSessions(ctx context.Context) error {
 	return g.coordinator.Classic().ExpireSessions(ctx, g.name)
 }
 
-// Join adds a member to a classic group, and waits until all members have joined.
+// Join adds a classic member to the group; see group.Coordinator.JoinClassic.
 func (g *LocalGroup) Join(ctx context.Context, j *classic.Join) (classic.JoinResult, error) {
 	j.Group = g.name
 	return g.coordinator.JoinClassic(ctx, j)
 }
 
-// Sync returns a classic member's assignment, once the group's leader has sent it.
+// Sync returns a classic member's assignment; see group.Coordinator.SyncClassic.
 func (g *LocalGroup) Sync(ctx context.Context, member classic.MemberRef, assignments map[string][]byte) (classic.SyncResult, error) {
-	return g.coordinator.Classic().Sync(ctx, g.name, member, assignments)
+	return g.coordinator.SyncClassic(ctx, g.name, member, assignments)
 }
 
 // Heartbeat extends a classic member's session.
 func (g *LocalGroup) Heartbeat(member classic.MemberRef) error {
-	return g.coordinator.Classic().Heartbeat(g.name, member)
+	return g.coordinator.HeartbeatClassic(g.name, member)
 }
 
 // Leave removes a member of either protocol.

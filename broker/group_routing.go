@@ -69,17 +69,10 @@ func (b *Broker) addClassicMembers(g *group.NamedState) {
 	g.Epoch = g.Classic.Generation
 	for i := range g.Classic.Members {
 		m := &g.Classic.Members[i]
-		out := group.Member{Epoch: g.Epoch, Spec: group.Spec{
+		out := group.Member{Epoch: g.Epoch, Assigned: group.ClassicPartitions(view, m.Assigned()), Spec: group.Spec{
 			MemberID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, ClientHost: m.ClientHost, Topics: g.Classic.Topics(m),
 			SessionTimeoutMs: m.SessionTimeoutMs, RebalanceTimeoutMs: m.RebalanceTimeoutMs,
 		}}
-		for _, tp := range m.Assigned() {
-			for _, number := range tp.Partitions {
-				if id, ok := view.PartitionID(tp.Topic, number); ok {
-					out.Assigned = append(out.Assigned, id)
-				}
-			}
-		}
 		g.Members = append(g.Members, out)
 	}
 }

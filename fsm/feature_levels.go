@@ -94,6 +94,9 @@ const FeatureLevelHistory = 19
 // window, and at which a topic can be protected from deletion.
 const FeatureLevelUndelete = 19
 
+// FeatureLevelMixedGroups is the first level at which a consumer group can change its protocol while it has members.
+const FeatureLevelMixedGroups = 19
+
 // LevelTooLow returns the rejection of a request that needs a higher feature level than the cluster has. The subject is
 // a singular noun, such as "a queue".
 func LevelTooLow(subject string, required, current uint32) *Rejection {

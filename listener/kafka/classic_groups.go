@@ -30,9 +30,7 @@ func (c *requestContext) localGroup(ctx context.Context, op access.Operation, na
 }
 
 // joinGroup handles JoinGroup v0-v9 (KIP-62, KIP-345, KIP-394, KIP-559, KIP-800, KIP-814). It responds once all members
-// have joined.
-//
-// Unlike Kafka, it rejects a classic member while the group has members that use the consumer protocol.
+// have joined, or immediately if the group also has members of the consumer protocol (KIP-848).
 func (c *requestContext) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrJoinGroupResponse()
 	res.MemberID, res.Generation = r.MemberID, -1

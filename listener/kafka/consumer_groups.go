@@ -22,7 +22,8 @@ const (
 	// A member sends leaveEpoch to leave permanently. A static member sends staticLeaveEpoch to leave temporarily.
 	leaveEpoch       = -1
 	staticLeaveEpoch = -2
-	// consumerMemberType marks a member of the consumer protocol in ConsumerGroupDescribe (KIP-1099).
+	// The member types of ConsumerGroupDescribe (KIP-1099).
+	classicMemberType  = 0
 	consumerMemberType = 1
 )
 
@@ -139,6 +140,9 @@ func (c *requestContext) describeConsumerGroup(out *kmsg.ConsumerGroupDescribeRe
 		member := &g.Members[i]
 		m := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 		m.MemberID, m.InstanceID, m.MemberEpoch, m.MemberType = member.Spec.MemberID, stringOrNull(member.Spec.InstanceID), member.Epoch, consumerMemberType
+		if member.Spec.IsClassic() {
+			m.MemberType = classicMemberType
+		}
 		if member.Away {
 			m.MemberEpoch = staticLeaveEpoch
 		}

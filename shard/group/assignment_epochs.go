@@ -3,12 +3,14 @@ package group
 import (
 	"fmt"
 	"slices"
+
+	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
 // checkKafkaCommit applies Kafka's rule for a member's commit (KIP-848, KIP-1251). In its current epoch, a member may
 // commit any partition. A commit can race with the heartbeat that raises the epoch, so an older epoch is also accepted
 // if the member has continuously owned every committed partition since that epoch. It returns ErrUnknownMember or
-// ErrFencedEpoch on failure.
+// the result of errStale on failure.
 func (g *Group) checkKafkaCommit(by Committer, offsets []Offset) error {
 	m := g.members[by.MemberID]
 	switch {
@@ -16,15 +18,23 @@ func (g *Group) checkKafkaCommit(by Committer, offsets []Offset) error {
 		return ErrUnknownMember
 	case by.Epoch == m.epoch:
 		return nil
-	case by.Epoch > m.epoch:
-		return ErrFencedEpoch
 	}
-	for _, o := range offsets {
-		if since, owned := m.assignmentEpochs[o.PartitionID]; !owned || since > by.Epoch {
-			return ErrFencedEpoch
-		}
+	stale := by.Epoch > m.epoch || slices.ContainsFunc(offsets, func(o Offset) bool {
+		since, owned := m.assignmentEpochs[o.PartitionID]
+		return !owned || since > by.Epoch
+	})
+	if stale {
+		return m.errStale()
 	}
 	return nil
+}
+
+// errStale returns the error of the member's protocol for a request with the wrong epoch.
+func (m *member) errStale() error {
+	if m.spec.IsClassic() {
+		return classic.ErrIllegalGeneration
+	}
+	return ErrFencedEpoch
 }
 
 // updateAssignmentEpochs updates m.assignmentEpochs after the member's partitions have changed.

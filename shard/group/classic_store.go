@@ -21,9 +21,17 @@ func (s classicStore) Ready() error {
 }
 
 // Tenure implements classic.Store.
-func (s classicStore) Tenure(name string) (uint64, error) {
-	custody := s.custody(name)
-	return custody.Move, custody.Check()
+func (s classicStore) Tenure(name string) (t classic.Tenure, err error) {
+	s.log.Read(func(r *Registry) {
+		custody := r.Slots.Of(name)
+		t.Move, err = custody.Move, custody.Check()
+		if g := r.groups[name]; g != nil && err == nil {
+			if t.Epoch = g.membership.epoch; !g.membership.Empty() {
+				err = classic.ErrConverted
+			}
+		}
+	})
+	return t, err
 }
 
 // SaveClassic implements classic.Store.
@@ -55,6 +63,17 @@ func (s classicStore) ClassicGroups() (names []string) {
 		}
 	})
 	return names
+}
+
+// PartitionCount implements classic.Store.
+func (s classicStore) PartitionCount(topics []string) (n int) {
+	view := s.view()
+	for _, name := range topics {
+		if t, ok := view.Topic(name); ok {
+			n += len(t.PartitionIDs)
+		}
+	}
+	return n
 }
 
 // Classic returns the coordinator for groups that use Kafka's classic protocol.

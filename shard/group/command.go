@@ -36,6 +36,8 @@ type Command struct {
 	DiscardPending bool
 	// Save may be set together with Commit or DiscardPending, and is always set with Undo.
 	Save *Save
+	// Conversion may be set together with a Heartbeat that joins a classic group.
+	Conversion *Conversion
 }
 
 // Leave is the command that removes a member from its group; see Group.Leave.
@@ -59,6 +61,9 @@ func (c *Command) Encode() ([]byte, error) {
 		out.Command = &metav1.GroupCommand_Heartbeat{Heartbeat: &metav1.GroupHeartbeat{
 			Member: specToProto(h.Spec), Sequence: h.Sequence, Epoch: h.Epoch, Owned: h.Owned, Topics: topicsToProto(h.Topics),
 		}}
+		if v := c.Conversion; v != nil {
+			out.Conversion = &metav1.GroupConversion{Generation: v.Generation, MemberIds: v.MemberIDs, Members: membersToProto(v.Members)}
+		}
 	case c.Leave != nil:
 		out.Command = &metav1.GroupCommand_Leave{Leave: &metav1.GroupLeave{MemberId: c.Leave.MemberID, Epoch: c.Leave.Epoch, Away: c.Leave.Temporary}}
 	case c.Delete != nil:
@@ -99,6 +104,9 @@ func DecodeCommand(data []byte) (Command, error) {
 		h := cmd.Heartbeat
 		c.Heartbeat = &Heartbeat{
 			Spec: specFromProto(h.GetMember()), Sequence: h.GetSequence(), Epoch: h.GetEpoch(), Owned: h.GetOwned(), Topics: topicsFromProto(h.GetTopics()),
+		}
+		if v := in.GetConversion(); v != nil {
+			c.Conversion = &Conversion{Generation: v.GetGeneration(), MemberIDs: v.GetMemberIds(), Members: membersFromProto(v.GetMembers())}
 		}
 	case *metav1.GroupCommand_Leave:
 		c.Leave = &Leave{MemberID: cmd.Leave.GetMemberId(), Epoch: cmd.Leave.GetEpoch(), Temporary: cmd.Leave.GetAway()}

@@ -58,13 +58,17 @@ type Coordinator struct {
 	source    Source
 	barrier   func(context.Context) error
 	takeovers takeovers
+	// converting is a semaphore that is held while a classic group is converted. conversionsSeen is the last value of
+	// Registry.conversions that the classic coordinator has followed.
+	converting      chan struct{}
+	conversionsSeen atomic.Uint64
 }
 
 var _ hosted.Leader = (*Coordinator)(nil)
 
 // NewCoordinator returns a coordinator for the groups of a log.
 func NewCoordinator(log Log, view func() *fsm.View, retention time.Duration, logger *slog.Logger) *Coordinator {
-	c := &Coordinator{log: log, view: view, sessions: newSessions(), retention: retention, logger: logger}
+	c := &Coordinator{log: log, view: view, sessions: newSessions(), retention: retention, logger: logger, converting: make(chan struct{}, 1)}
 	c.barrier = func(context.Context) error { return nil }
 	c.classic = classic.NewCoordinator(classicStore{c}, logger)
 	c.classic.OnRebalance = c.recordClassicStart
@@ -96,6 +100,7 @@ func (c *Coordinator) runSessions(ctx context.Context) {
 		case <-time.After(pause.Aligned(sessionTick)):
 		}
 		c.followMoves()
+		c.followConversions()
 		c.expireShareMembers()
 		var removals errgroup.Group
 		removals.SetLimit(maxConcurrentRemovals)
@@ -160,7 +165,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, name string, h Heartbeat) (
 	if result, unchanged := c.checkUnchanged(name, &h); unchanged {
 		return result, nil
 	}
-	result, err := c.propose(ctx, Command{Group: name, Heartbeat: &h})
+	result, err := c.proposeHeartbeat(ctx, name, h)
 	switch {
 	case err == nil && c.sessions.hasEnded(key):
 		return Result{}, ErrFencedEpoch
@@ -208,7 +213,11 @@ func (c *Coordinator) proposeWithCause(ctx context.Context, cmd Command, cause s
 	if rejected == nil {
 		c.recordOutcome(cmd, result, cause)
 	}
-	result.rebalance = nil
+	if result.convertedTo != "" {
+		c.recordConversion(cmd.Group, result.convertedTo)
+		c.followConversions()
+	}
+	result.rebalance, result.convertedTo = nil, ""
 	return result, rejected
 }
 
@@ -221,20 +230,22 @@ func (c *Coordinator) checkUnchanged(name string, h *Heartbeat) (result Result, 
 		if g != nil {
 			topics = slices.Concat(topics, g.membership.Topics())
 		}
-		view := c.view()
 		h.Topics = make(map[string][]uint64, len(topics))
-		for _, topic := range topics {
-			if t, ok := view.Topic(topic); ok {
-				ids := slices.Clone(t.PartitionIDs)
-				slices.Sort(ids)
-				h.Topics[topic] = ids
-			}
-		}
+		h.addTopics(c.view(), topics)
 		if g != nil && r.Slots.Check(name) == nil {
 			result, ok = g.membership.CheckUnchanged(*h)
 		}
 	})
 	return result, ok
+}
+
+// addTopics adds the partitions of those topics that exist to h.Topics.
+func (h *Heartbeat) addTopics(view *fsm.View, topics []string) {
+	for _, topic := range topics {
+		if t, ok := view.Topic(topic); ok && h.Topics[topic] == nil {
+			h.Topics[topic] = slices.Sorted(slices.Values(t.PartitionIDs))
+		}
+	}
 }
 
 // members returns the members of all groups that the shard holds in this replica's applied state.
@@ -246,7 +257,7 @@ func (c *Coordinator) members() []knownMember {
 				continue
 			}
 			for id, m := range g.membership.members {
-				all = append(all, knownMember{memberKey{name, id}, m.spec, len(m.revoking) > 0})
+				all = append(all, knownMember{memberKey{name, id}, m.spec, len(m.revoking) > 0 || g.membership.mustRejoin(m)})
 			}
 		}
 	})
@@ -260,7 +271,12 @@ func (c *Coordinator) remove(ctx context.Context, m knownMember) {
 	defer cancel()
 	cause := fmt.Sprintf("the member sent no heartbeat within its session timeout of %s", m.timeout())
 	if c.sessions.get(m.key).revokeTimedOut {
-		cause = fmt.Sprintf("the member did not revoke partitions within its rebalance timeout of %s", time.Duration(m.spec.RebalanceTimeoutMs)*time.Millisecond)
+		duty := "revoke partitions"
+		if m.spec.IsClassic() {
+			duty = "rejoin"
+		}
+		timeout := time.Duration(m.spec.RebalanceTimeoutMs) * time.Millisecond
+		cause = fmt.Sprintf("the member did not %s within its rebalance timeout of %s", duty, timeout)
 	}
 	_, err := c.proposeWithCause(attemptCtx, Command{Group: m.key.group, Leave: &Leave{MemberID: m.key.member, Epoch: -1}}, cause)
 	if err != nil && !errors.Is(err, ErrUnknownMember) {

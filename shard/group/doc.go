@@ -8,5 +8,6 @@
 // own Registry.
 //
 // Coordinator serves the groups on the shard's leader, and uses the shard through the Log interface. Package classic
-// implements Kafka's classic protocol, in which the members assign the partitions themselves.
+// implements Kafka's classic protocol, in which the members assign the partitions themselves. A group can change
+// between the two protocols while it runs; see convert.go.
 package group

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -25,10 +26,16 @@ var (
 	ErrFull = reason.Sentinel(reason.GroupFull, "the group has reached its member limit")
 	// ErrNotEmpty means that the operation requires a group without members.
 	ErrNotEmpty = reason.Sentinel(reason.GroupNotEmpty, "the group has members")
-	// ErrClassic means that a member tried to join a group whose members use the classic protocol. It has the same
-	// reason as ErrNotEmpty.
-	ErrClassic = reason.Sentinel(reason.GroupNotEmpty,
-		"the group has members that use Kafka's classic protocol; stop them first, or configure them with group.protocol=consumer")
+	// ErrClassic is wrapped by the error for a member that joins a classic group which cannot be converted. It has the
+	// same reason as ErrNotEmpty.
+	ErrClassic = reason.Sentinel(reason.GroupNotEmpty, "the group has members that use Kafka's classic protocol")
+	// errMixedGroupsLevel explains why a member was rejected for its protocol.
+	errMixedGroupsLevel = fmt.Errorf("a running group can change its protocol from feature level %d", fsm.FeatureLevelMixedGroups)
+	// errClassicTooLarge reports maxClassicBytes.
+	errClassicTooLarge = reason.Sentinel(reason.GroupFull,
+		fmt.Sprintf("the subscriptions of the group's classic members exceed the limit of %d bytes", maxClassicBytes))
+	// errStaleConversion means that a classic group has changed since its Conversion was prepared. The member may retry.
+	errStaleConversion = reason.Sentinel(reason.ReplicaNotReady, "the classic group rebalanced while it was being converted")
 	// ErrNoGroup means that the group does not exist.
 	ErrNoGroup = reason.Sentinel(reason.GroupNotFound, "the group does not exist")
 	// ErrPartitionDeleted means that the topic of a partition was deleted.

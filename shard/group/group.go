@@ -3,6 +3,8 @@ package group
 import (
 	"maps"
 	"slices"
+
+	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
 // maxMembers limits the members of one group.
@@ -62,12 +64,18 @@ type Spec struct {
 	Assignor string
 	// Rack is informational. As in Kafka, the assignors ignore it.
 	Rack string
+	// Protocols is set if the member uses the classic protocol, and lists its assignors in order of preference.
+	Protocols []classic.Protocol
 }
+
+// IsClassic reports whether the member uses the classic protocol.
+func (s Spec) IsClassic() bool { return len(s.Protocols) > 0 }
 
 func (s Spec) equal(o Spec) bool {
 	return slices.Equal(s.Topics, o.Topics) && s.MemberID == o.MemberID && s.InstanceID == o.InstanceID && s.ClientID == o.ClientID &&
 		s.ClientHost == o.ClientHost && s.SessionTimeoutMs == o.SessionTimeoutMs && s.RebalanceTimeoutMs == o.RebalanceTimeoutMs &&
-		s.Kafka == o.Kafka && s.Pattern == o.Pattern && slices.Equal(s.Names, o.Names) && s.Assignor == o.Assignor && s.Rack == o.Rack
+		s.Kafka == o.Kafka && s.Pattern == o.Pattern && slices.Equal(s.Names, o.Names) && s.Assignor == o.Assignor && s.Rack == o.Rack &&
+		slices.EqualFunc(s.Protocols, o.Protocols, classic.Protocol.Equal)
 }
 
 // SubscribedNames returns the topics that the member subscribes to by name.
@@ -110,6 +118,8 @@ type Result struct {
 	// rebalance is set if the command started a new epoch. The coordinator logs the rebalance and clears this field
 	// before it returns the result.
 	rebalance *rebalance
+	// convertedTo is set if the command changed the protocol of a group with members. It is cleared like rebalance.
+	convertedTo Protocol
 }
 
 // Epoch returns the group's epoch, which increases whenever members, subscriptions or partitions change.
@@ -130,7 +140,7 @@ func (g *Group) Topics() []string {
 }
 
 // Heartbeat adds a member or moves an existing member toward its target assignment. It is idempotent. If it returns
-// ErrUnknownMember, ErrFencedEpoch, ErrInstanceInUse or ErrFull, nothing has changed.
+// an error, nothing has changed.
 func (g *Group) Heartbeat(h Heartbeat) (Result, error) {
 	m, err := g.find(h)
 	if err != nil {
@@ -138,6 +148,9 @@ func (g *Group) Heartbeat(h Heartbeat) (Result, error) {
 	}
 	if m != nil && h.Sequence == m.sequence {
 		return m.result(), nil
+	}
+	if err := g.admitClassic(h.Spec); err != nil {
+		return Result{}, err
 	}
 	isNew := false
 	if m == nil {
@@ -219,10 +232,11 @@ func (g *Group) find(h Heartbeat) (*member, error) {
 }
 
 // join adds a member. If a static member with the same instance id has left temporarily, the joining member takes over
-// its partitions and isNew is false.
+// its partitions and isNew is false. The classic protocol has no temporary leave, so the newer member always takes over
+// if either of them uses it.
 func (g *Group) join(h Heartbeat) (m *member, isNew bool, err error) {
 	if old := g.instance(h.Spec.InstanceID); old != nil {
-		if !old.leftTemporarily {
+		if !old.leftTemporarily && !old.spec.IsClassic() && !h.Spec.IsClassic() {
 			return nil, false, ErrInstanceInUse
 		}
 		delete(g.members, old.spec.MemberID)

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -52,17 +53,20 @@ func (c *Coordinator) checkNameBudget(name string, offsets []Offset) (err error)
 	return err
 }
 
-// logLimit logs err if it reports an exceeded limit. JoinGroup and OffsetCommit responses have no error message field,
-// so the log is the only place that explains the failure.
+// logLimit logs err if it reports an exceeded limit, or a protocol that the feature level does not allow. JoinGroup and
+// OffsetCommit responses have no error message field, so the log is the only place that explains the failure.
 func (c *Coordinator) logLimit(name string, err error) {
 	if err == nil {
 		return
 	}
-	if r := reason.Of(err).Reason; r != reason.GroupFull && r != reason.CoordinatorFull && r != reason.InvalidField {
+	message := "rejected a Kafka request that exceeds a limit"
+	if errors.Is(err, errMixedGroupsLevel) {
+		message = "rejected a group member that uses another protocol"
+	} else if r := reason.Of(err).Reason; r != reason.GroupFull && r != reason.CoordinatorFull && r != reason.InvalidField {
 		return
 	}
 	last, now := c.limitLoggedMs.Load(), time.Now().UnixMilli()
 	if now-last >= limitLogInterval.Milliseconds() && c.limitLoggedMs.CompareAndSwap(last, now) {
-		c.logger.Warn("rejected a Kafka request that exceeds a limit", "group", truncate(name, maxNameBytes), "error", err)
+		c.logger.Warn(message, "group", truncate(name, maxNameBytes), "error", err)
 	}
 }

@@ -3,7 +3,6 @@ package group
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -116,7 +115,7 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, name string, r *Con
 	}
 	result, err := c.heartbeat(ctx, name, h)
 	if err == nil {
-		c.sessions.setCache(key, resolved)
+		c.sessions.update(key, func(sess *session) { sess.consumer = resolved })
 	}
 	return result, err
 }
@@ -140,14 +139,20 @@ func (r *ConsumerHeartbeat) merge(previous Spec) Spec {
 		s.RebalanceTimeoutMs = r.RebalanceTimeoutMs
 	}
 	if r.Names != nil {
-		s.Names = make([]string, len(r.Names))
-		for i, name := range r.Names { // an invalid topic name is kept, but never matches a topic
-			s.Names[i] = strings.ToValidUTF8(name, "\uFFFD")
-		}
-		slices.Sort(s.Names)
-		s.Names = slices.Compact(s.Names)
+		s.Names = normalizeTopics(r.Names)
 	}
 	return s
+}
+
+// normalizeTopics returns the topics of a subscription, sorted and without duplicates. An invalid topic name is kept,
+// but never matches a topic.
+func normalizeTopics(names []string) []string {
+	topics := make([]string, len(names))
+	for i, name := range names {
+		topics[i] = strings.ToValidUTF8(name, "\uFFFD")
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
 }
 
 // resolve validates the result of merge and fills in its Topics. The matches of a pattern are cached until the pattern
@@ -263,39 +268,4 @@ func (c *Coordinator) LeaveConsumer(ctx context.Context, name string, by classic
 	}
 	_, err = c.proposeWithCause(ctx, Command{Group: name, Leave: &Leave{MemberID: m.Spec.MemberID, Temporary: temporary}}, classic.LeaveCause(by))
 	return err
-}
-
-// RemoveMember serves LeaveGroup for both protocols, because administrators also use that request to remove members of
-// the consumer protocol.
-func (c *Coordinator) RemoveMember(ctx context.Context, name string, by classic.MemberRef) error {
-	err := c.classic.Leave(ctx, name, by)
-	if errors.Is(err, classic.ErrUnknownMember) {
-		return c.LeaveConsumer(ctx, name, by, false)
-	}
-	return err
-}
-
-// JoinClassic adds a classic member to a group, and waits until all members have joined.
-func (c *Coordinator) JoinClassic(ctx context.Context, j *classic.Join) (res classic.JoinResult, err error) {
-	defer func() { c.logLimit(j.Group, err) }()
-	if err := c.checkKafkaWrite(j.Group); err != nil {
-		return res, err
-	}
-	if err := c.checkNameBudget(j.Group, nil); err != nil {
-		return res, err
-	}
-	if err := c.admitJoin(ctx, j.Group, time.Duration(j.RebalanceTimeoutMs)*time.Millisecond); err != nil {
-		return res, err
-	}
-	if c.hasConsumers(j.Group) {
-		return res, classic.ErrInconsistentProtocol
-	}
-	j.ClientID = truncate(j.ClientID, MaxKafkaNameBytes)
-	return c.classic.Join(ctx, j)
-}
-
-// hasConsumers reports whether a group has members whose partitions the coordinator assigns.
-func (c *Coordinator) hasConsumers(name string) (has bool) {
-	c.log.Read(func(r *Registry) { has = r.groups[name] != nil && !r.groups[name].membership.Empty() })
-	return has
 }

@@ -3,6 +3,7 @@ package group
 import (
 	"cmp"
 	"context"
+	"errors"
 	"unicode/utf16"
 
 	"github.com/streamhouse/streamhouse/fsm"
@@ -53,20 +54,25 @@ func (c *Coordinator) commitKafka(ctx context.Context, name string, by classic.M
 	}
 	commit := &Commit{Committer: committer, Offsets: offsets, LimitGrowthOnly: c.limitsGrowthOnly()}
 	_, err = c.propose(ctx, Command{Group: name, Commit: commit, Save: save})
+	if errors.Is(err, ErrNotEmpty) && by.MemberID != "" && by.Generation >= 0 {
+		// The classic member's group was converted while the commit was in flight, so the registry must validate it.
+		commit.Committer = Committer{MemberID: by.MemberID, Epoch: by.Generation}
+		_, err = c.propose(ctx, Command{Group: name, Commit: commit, Save: save})
+	}
 	return err
 }
 
 // committer returns the member that the registry must validate when it applies a commit. The result is the zero
-// Committer for a classic member, because only this coordinator knows the current generation. It is also zero for a
+// Committer in a classic group, because only this coordinator knows the current generation. It is also zero for a
 // non-member that commits to an empty group.
-func (c *Coordinator) committer(name string, by classic.MemberRef) (Committer, error) {
-	if c.hasConsumers(name) {
-		if _, err := c.findConsumer(name, by.MemberID, nil); err != nil {
-			return Committer{}, err
+func (c *Coordinator) committer(name string, by classic.MemberRef) (committer Committer, err error) {
+	err = c.byProtocol(name, func() error { return c.classic.CheckCommit(name, by) }, func() error {
+		_, err := c.findConsumer(name, by.MemberID, nil)
+		if err == nil {
+			committer = Committer{MemberID: by.MemberID, Epoch: by.Generation}
 		}
-		return Committer{MemberID: by.MemberID, Epoch: by.Generation}, nil
-	}
-	err := c.classic.CheckCommit(name, by)
+		return err
+	})
 	if err != nil && reason.Of(err).Reason == reason.UnknownMember && by.Generation >= 0 && c.kafkaRulesEnabled() {
 		moved := c.readGroup(name, func(r *Registry) {
 			if !r.Has(name) {
@@ -75,7 +81,7 @@ func (c *Coordinator) committer(name string, by classic.MemberRef) (Committer, e
 		})
 		err = cmp.Or(moved, err)
 	}
-	return Committer{}, err
+	return committer, err
 }
 
 // commitLegacy commits using only the entry kinds that exist below fsm.FeatureLevelKafkaRules. They store neither a
@@ -120,7 +126,7 @@ func (c *Coordinator) FetchKafka(name string, by Committer) (offsets []Offset, u
 			if m := g.membership.members[by.MemberID]; m == nil {
 				err = ErrUnknownMember
 			} else if m.epoch != by.Epoch {
-				err = ErrFencedEpoch
+				err = m.errStale()
 			}
 		}
 		if err == nil {

@@ -147,7 +147,7 @@ func (c *Coordinator) followMoves() {
 	c.tracker.Update(c.slotTable, func(changed *slots.Set) {
 		c.sessions.resetSlots(changed, c.members(), time.Now().Add(inheritedGrace))
 		c.history.forgetSlots(changed)
-		c.classic.FollowMoves()
+		c.classic.Refresh()
 		c.shares.Reset(changed)
 	})
 }

@@ -127,8 +127,10 @@ func (g *groupEntry) checkPending(p *PendingCommit) error {
 	case p.Committer.MemberID != "":
 		_, err := g.checkCommit(&p.Commit)
 		return err
-	case p.ClassicMember == "" || g == nil:
+	case p.ClassicMember == "" || g == nil || g.classic.HasAdopted(p.ClassicMember, p.ClassicGeneration):
 		return nil
+	case g.membership.classicMember(p.ClassicMember) != nil: // the group was converted while the commit was in flight
+		return g.membership.checkKafkaCommit(Committer{MemberID: p.ClassicMember, Epoch: p.ClassicGeneration}, p.Offsets)
 	case !g.membership.Empty() || g.generation() > p.ClassicGeneration:
 		return classic.ErrIllegalGeneration
 	case g.classic != nil && g.generation() == p.ClassicGeneration &&

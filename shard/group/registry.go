@@ -52,12 +52,15 @@ type Registry struct {
 	savedBytes int // total across all groups
 	// restoring is the group whose topics and members Restore is reading.
 	restoring *metav1.ShardGroup
+	// conversions counts the groups that have changed their protocol. It is not part of a snapshot, and only tells the
+	// coordinator when to check for such groups.
+	conversions uint64
 }
 
 var _ hosted.Stepper = (*Registry)(nil)
 
-// groupEntry is the state of one group. All its members use the same protocol: either the coordinator assigns their
-// partitions, or they use Kafka's classic protocol. Both protocols share the offsets.
+// groupEntry is the state of one group. Its members are all in membership, where the coordinator assigns their
+// partitions, or all in classic. Both protocols share the offsets.
 type groupEntry struct {
 	membership Group
 	classic    *classic.State // nil unless the most recent members used the classic protocol
@@ -139,6 +142,8 @@ func (r *Registry) HadMembers(name string) bool {
 // changed. A command with Commit or Copy set must be passed to the method of that name instead.
 func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
 	switch {
+	case c.Conversion != nil:
+		return r.convertToConsumer(timeMs, c.Group, c.Conversion, *c.Heartbeat)
 	case c.Heartbeat != nil:
 		return r.heartbeat(timeMs, c.Group, *c.Heartbeat)
 	case c.Leave != nil:
@@ -175,14 +180,20 @@ func (r *Registry) heartbeat(timeMs int64, name string, h Heartbeat) (Result, er
 	epoch, cause := g.membership.epoch, g.membership.causeOf(h)
 	result, err := g.membership.Heartbeat(h)
 	if err == nil {
-		g.noteUsed(timeMs)
-		g.classic = nil // the group no longer uses the classic protocol
-		g.setKafkaExpiry(g.membership.onlyKafka(), timeMs)
+		g.noteHeartbeat(timeMs)
 		result.rebalance = g.membership.rebalanceSince(epoch, h.Spec, cause)
+		result.convertedTo = r.convertToClassic(timeMs, g)
 	}
 	r.updateSize(before, g)
 	r.deleteIfUnused(name, g)
 	return result, err
+}
+
+// noteHeartbeat updates a group whose membership has accepted a heartbeat.
+func (g *groupEntry) noteHeartbeat(timeMs int64) {
+	g.noteUsed(timeMs)
+	g.classic = nil // the group no longer uses the classic protocol
+	g.setKafkaExpiry(g.membership.onlyKafka(), timeMs)
 }
 
 // checkGrowth rejects a heartbeat that would exceed a limit of the shard.
@@ -200,7 +211,11 @@ func (r *Registry) checkGrowth(name string, h Heartbeat) error {
 	if g.isClassic() {
 		return ErrClassic
 	}
-	growth := g.membership.Growth(h)
+	return r.checkSize(g.membership.Growth(h))
+}
+
+// checkSize returns an error if the members would exceed a limit of the shard after growing by the given size.
+func (r *Registry) checkSize(growth Size) error {
 	after := r.size.Add(growth)
 	switch {
 	case growth.Members > 0 && after.Members > maxShardMembers:
@@ -229,13 +244,15 @@ func (r *Registry) leave(timeMs int64, name string, l Leave) (Result, error) {
 		spec = m.spec
 	}
 	completed, err := g.membership.Leave(l.MemberID, l.Epoch, l.Temporary)
+	result := Result{Completed: completed, rebalance: g.membership.rebalanceSince(epoch, spec, causeLeft)}
+	result.convertedTo = r.convertToClassic(timeMs, g)
 	r.updateSize(before, g)
-	if err == nil && g.membership.Empty() {
+	if err == nil && g.empty() {
 		g.changedMs = timeMs
 		g.noteEmptied(timeMs)
 		r.deleteIfUnused(name, g)
 	}
-	return Result{Completed: completed, rebalance: g.membership.rebalanceSince(epoch, spec, causeLeft)}, err
+	return result, err
 }
 
 // deleteOffsets deletes committed offsets of a group.
@@ -260,7 +277,7 @@ func (r *Registry) setClassic(timeMs int64, name string, s *classic.State, kafka
 	case g == nil && len(r.groups) >= maxGroups:
 		return Result{}, ErrTooManyGroups
 	case g != nil && !g.membership.Empty():
-		return Result{}, classic.ErrInconsistentProtocol
+		return Result{}, classic.ErrConverted
 	}
 	g = r.getOrCreate(name, timeMs)
 	g.noteUsed(timeMs)
@@ -355,6 +372,9 @@ func (g *groupEntry) checkCommit(c *Commit) (duplicate bool, err error) {
 	}
 	if g == nil {
 		return false, ErrUnknownMember
+	}
+	if c.Kafka && g.classic.HasAdopted(c.Committer.MemberID, c.Committer.Epoch) {
+		return false, nil // the group was converted while the commit was in flight
 	}
 	if c.Kafka {
 		return false, g.membership.checkKafkaCommit(c.Committer, c.Offsets)

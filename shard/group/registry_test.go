@@ -110,6 +110,6 @@ func TestGroupSwitchesProtocolOnlyWhenEmpty(t *testing.T) {
 	require.NoError(t, apply(generation()))
 	require.NoError(t, apply(Command{Group: "g", Heartbeat: &heartbeat}))
 	require.Nil(t, r.groups["g"].state().Classic)
-	require.ErrorIs(t, apply(generation(classic.Member{ID: "c"})), classic.ErrInconsistentProtocol)
+	require.ErrorIs(t, apply(generation(classic.Member{ID: "c"})), classic.ErrConverted)
 	require.Len(t, r.Offsets("g", nil), 1)
 }

@@ -30,6 +30,8 @@ type session struct {
 	released bool
 	// revokeTimedOut is set if the session ended because the member did not revoke partitions in time.
 	revokeTimedOut bool
+	// invited is set from when the coordinator issues a member id to a classic client until that client joins.
+	invited bool
 	// consumer is set for a Kafka member after its first successful heartbeat on this coordinator.
 	consumer *consumerCache
 }
@@ -45,8 +47,10 @@ func newSessions() *sessions { return &sessions{all: make(map[memberKey]*session
 
 // knownMember is a member in the replicated state.
 type knownMember struct {
-	key      memberKey
-	spec     Spec
+	key  memberKey
+	spec Spec
+	// revoking is set while the member's rebalance timeout runs: it must release partitions or, in the classic protocol,
+	// rejoin.
 	revoking bool
 }
 
@@ -114,13 +118,27 @@ func (s *sessions) get(key memberKey) session {
 	return session{}
 }
 
-// setCache replaces the cached state of a Kafka member.
-func (s *sessions) setCache(key memberKey, consumer *consumerCache) {
+// update changes a member's session, if it has one.
+func (s *sessions) update(key memberKey, change func(*session)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if sess := s.all[key]; sess != nil {
-		sess.consumer = consumer
+		change(sess)
 	}
+}
+
+// invite records that a member id was issued.
+func (s *sessions) invite(key memberKey, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all[key] = &session{lastSeen: now, invited: true}
+}
+
+// forget discards a session, so that the member gets a full one when it next appears in the replicated state.
+func (s *sessions) forget(key memberKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, key)
 }
 
 // rejectAfterEnd rejects a heartbeat for an ended session. A join that is newer than all earlier heartbeats proves that
@@ -145,11 +163,7 @@ func (s *sessions) hasEnded(key memberKey) bool {
 
 // markRemoved lets a member rejoin after its removal has been committed.
 func (s *sessions) markRemoved(key memberKey, now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if sess := s.all[key]; sess != nil {
-		*sess = session{lastSeen: now, sequence: sess.sequence}
-	}
+	s.update(key, func(sess *session) { *sess = session{lastSeen: now, sequence: sess.sequence} })
 }
 
 // remaining returns the time until a member's session expires, or 0 if it already has.

@@ -19,8 +19,7 @@ type State struct {
 	Topics map[string][]uint64
 	// Members is sorted by member id.
 	Members []Member
-	// Classic is the latest generation of the classic protocol, or nil. A group has members of only one protocol at a
-	// time.
+	// Classic is the latest generation of the classic protocol, or nil. If it has members, Members is empty.
 	Classic *classic.State
 }
 
@@ -117,11 +116,11 @@ func (s Size) Add(o Size) Size { return Size{s.Members + o.Members, s.TopicBytes
 func (s Size) Sub(o Size) Size { return Size{s.Members - o.Members, s.TopicBytes - o.TopicBytes} }
 
 // TopicBytes returns the total length of the topic names that a member subscribes to. For a Kafka member it also counts
-// the ids, the rack and the pattern, because Kafka allows these strings to be long.
+// the ids, the rack, the pattern and the classic protocols, because Kafka allows them to be long.
 func (s Spec) TopicBytes() int {
 	n := 0
 	if s.Kafka {
-		n = len(s.MemberID) + len(s.InstanceID) + len(s.ClientID) + len(s.Rack) + len(s.Pattern)
+		n = len(s.MemberID) + len(s.InstanceID) + len(s.ClientID) + len(s.Rack) + len(s.Pattern) + classic.ProtocolBytes(s.Protocols)
 	}
 	for _, t := range s.Names {
 		n += len(t)

@@ -25,6 +25,7 @@ func specToProto(s Spec) *metav1.GroupMemberSpec {
 		MemberId: s.MemberID, InstanceId: s.InstanceID, ClientId: s.ClientID, ClientHost: s.ClientHost,
 		Topics: s.Topics, SessionTimeoutMs: s.SessionTimeoutMs, RebalanceTimeoutMs: s.RebalanceTimeoutMs,
 		Kafka: s.Kafka, Pattern: s.Pattern, Names: s.Names, Assignor: s.Assignor, Rack: s.Rack,
+		ClassicProtocols: classic.ProtocolsToProto(s.Protocols),
 	}
 }
 
@@ -33,6 +34,7 @@ func specFromProto(s *metav1.GroupMemberSpec) Spec {
 		MemberID: s.GetMemberId(), InstanceID: s.GetInstanceId(), ClientID: s.GetClientId(), ClientHost: s.GetClientHost(),
 		Topics: s.GetTopics(), SessionTimeoutMs: s.GetSessionTimeoutMs(), RebalanceTimeoutMs: s.GetRebalanceTimeoutMs(),
 		Kafka: s.GetKafka(), Pattern: s.GetPattern(), Names: s.GetNames(), Assignor: s.GetAssignor(), Rack: s.GetRack(),
+		Protocols: classic.ProtocolsFromProto(s.GetClassicProtocols()),
 	}
 }
 
@@ -79,8 +81,13 @@ func DecodeStates(data [][]byte) ([]NamedState, error) {
 
 func stateToProto(name string, changedMs int64, s *State) *metav1.ShardGroup {
 	out := &metav1.ShardGroup{Group: name, Epoch: s.Epoch, Moving: s.Reconciling, Topics: topicsToProto(s.Topics), ChangedMs: changedMs, Classic: s.Classic.Proto()}
-	for _, m := range s.Members {
-		out.Members = append(out.Members, &metav1.ShardGroupMember{
+	out.Members = membersToProto(s.Members)
+	return out
+}
+
+func membersToProto(members []Member) (out []*metav1.ShardGroupMember) {
+	for _, m := range members {
+		out = append(out, &metav1.ShardGroupMember{
 			Spec: specToProto(m.Spec), Sequence: m.Sequence, CommitSequence: m.CommitSequence, Epoch: m.Epoch, PreviousEpoch: m.PreviousEpoch, Away: m.Away,
 			Assigned: m.Assigned, Revoking: m.Revoking, Target: m.Target, AssignmentEpochs: m.AssignmentEpochs,
 		})
@@ -90,11 +97,16 @@ func stateToProto(name string, changedMs int64, s *State) *metav1.ShardGroup {
 
 func stateFromProto(g *metav1.ShardGroup) State {
 	s := State{Epoch: g.GetEpoch(), Reconciling: g.GetMoving(), Topics: topicsFromProto(g.GetTopics()), Classic: classic.FromProto(g.GetClassic())}
-	for _, m := range g.GetMembers() {
-		s.Members = append(s.Members, Member{
+	s.Members = membersFromProto(g.GetMembers())
+	return s
+}
+
+func membersFromProto(members []*metav1.ShardGroupMember) (out []Member) {
+	for _, m := range members {
+		out = append(out, Member{
 			Spec: specFromProto(m.GetSpec()), Sequence: m.GetSequence(), CommitSequence: m.GetCommitSequence(), Epoch: m.GetEpoch(), PreviousEpoch: m.GetPreviousEpoch(), Away: m.GetAway(),
 			Assigned: m.GetAssigned(), Revoking: m.GetRevoking(), Target: m.GetTarget(), AssignmentEpochs: m.GetAssignmentEpochs(),
 		})
 	}
-	return s
+	return out
 }

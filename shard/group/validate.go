@@ -105,7 +105,7 @@ func (s *Spec) check() error {
 		}
 	}
 	switch {
-	case s.Kafka || s.Pattern != "" || len(s.Names) > 0 || s.Assignor != "" || s.Rack != "":
+	case s.Kafka || s.Pattern != "" || len(s.Names) > 0 || s.Assignor != "" || s.Rack != "" || s.IsClassic():
 		return reason.Invalid("member.kafka", "Kafka members must send their heartbeats to the coordinator's Kafka listener")
 	case len(s.ClientID) > maxClientBytes, len(s.ClientHost) > maxClientBytes:
 		return reason.Invalid("member.client_id", "the client id has %d bytes and the host has %d; the limit for each is %d", len(s.ClientID), len(s.ClientHost), maxClientBytes)

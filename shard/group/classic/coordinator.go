@@ -2,6 +2,7 @@ package classic
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -54,19 +55,29 @@ type SyncResult struct {
 	Err                    error
 }
 
+// Tenure identifies a period in which nothing but this coordinator has changed a group's members. The in-memory state
+// of an earlier period is stale.
+type Tenure struct {
+	// Move changes whenever the group may have been in another shard.
+	Move uint64
+	// Epoch changes whenever the group has had members of the consumer protocol.
+	Epoch int32
+}
+
 // Store persists completed generations. It must be safe for concurrent use.
 type Store interface {
 	// Ready returns nil if this replica leads its shard.
 	Ready() error
-	// Tenure returns an error unless the shard holds a group. The number changes whenever the group may have been in
-	// another shard, which makes its in-memory state stale.
-	Tenure(group string) (uint64, error)
+	// Tenure returns an error unless the shard holds a group, and ErrConverted while it uses the consumer protocol.
+	Tenure(group string) (Tenure, error)
 	// SaveClassic stores a generation of a group.
 	SaveClassic(ctx context.Context, group string, s *State) error
 	// LoadClassic returns the latest generation of a group, or nil if there is none.
 	LoadClassic(group string) *State
 	// ClassicGroups returns the names of the groups that have members.
 	ClassicGroups() []string
+	// PartitionCount returns the total number of partitions in those of the topics that exist.
+	PartitionCount(topics []string) int
 }
 
 // Coordinator coordinates classic groups while its replica leads the shard. It is safe for concurrent use.
@@ -93,7 +104,7 @@ func NewCoordinator(s Store, log *slog.Logger) *Coordinator {
 // Start loads the latest stored generation of each group. Call it when this replica becomes the leader.
 func (c *Coordinator) Start() {
 	c.Stop()
-	c.FollowMoves()
+	c.Refresh()
 }
 
 // Stop fails all waiting requests and drops the groups. Call it when this replica loses leadership.
@@ -101,17 +112,18 @@ func (c *Coordinator) Stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, g := range c.groups {
-		c.dropLocked(name, g)
+		c.dropLocked(name, g, ErrNotCoordinator)
 	}
 }
 
-// FollowMoves acts like Stop for the groups that have left the shard, and like Start for those that have arrived.
-func (c *Coordinator) FollowMoves() {
+// Refresh acts like Stop for the groups that have left the shard or the classic protocol, and like Start for those that
+// have arrived.
+func (c *Coordinator) Refresh() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, g := range c.groups {
-		if c.checkTenure(name, g.tenure) != nil {
-			c.dropLocked(name, g)
+		if err := c.checkTenure(name, g.tenure); err != nil {
+			c.dropLocked(name, g, err)
 		}
 	}
 	for _, name := range c.store.ClassicGroups() {
@@ -119,15 +131,21 @@ func (c *Coordinator) FollowMoves() {
 	}
 }
 
-func (c *Coordinator) dropLocked(name string, g *liveGroup) {
+// dropLocked discards a group. Its waiting members rejoin here if the cause is a conversion, and otherwise look up
+// their coordinator again.
+func (c *Coordinator) dropLocked(name string, g *liveGroup, cause error) {
+	err := ErrNotCoordinator
+	if errors.Is(cause, ErrConverted) {
+		err = ErrRebalancing
+	}
 	for _, m := range g.members {
-		m.fail(ErrNotCoordinator)
+		m.fail(err)
 	}
 	delete(c.groups, name)
 }
 
-// checkTenure returns an error unless the shard has held a group ever since Store.Tenure returned tenure.
-func (c *Coordinator) checkTenure(name string, tenure uint64) error {
+// checkTenure returns an error if a group's tenure has ended.
+func (c *Coordinator) checkTenure(name string, tenure Tenure) error {
 	now, err := c.store.Tenure(name)
 	if err == nil && now != tenure {
 		return ErrNotCoordinator
@@ -143,7 +161,7 @@ func (c *Coordinator) groupLocked(name string) (*liveGroup, error) {
 		if err == nil && g.tenure == tenure {
 			return g, nil
 		}
-		c.dropLocked(name, g)
+		c.dropLocked(name, g, err)
 	}
 	if err != nil {
 		return nil, err
@@ -157,6 +175,7 @@ func (c *Coordinator) groupLocked(name string) (*liveGroup, error) {
 	if g.tenure = tenure; c.OnRebalance != nil {
 		g.onRebalance = func(s RebalanceStart) { c.OnRebalance(name, s) }
 	}
+	g.resumeAdopted(time.Now())
 	c.groups[name] = g
 	return g, nil
 }
@@ -222,9 +241,13 @@ func (c *Coordinator) Sync(ctx context.Context, name string, by MemberRef, assig
 		return SyncResult{}, err
 	}
 	m, err := g.check(by)
+	protocol := g.Protocol
+	if g.Leader == "" && by.Protocol != nil { // before the conversion, each member was told its own preference
+		protocol = *by.Protocol
+	}
 	switch {
 	case err != nil:
-	case by.ProtocolType != nil && *by.ProtocolType != g.ProtocolType, by.Protocol != nil && *by.Protocol != g.Protocol:
+	case by.ProtocolType != nil && *by.ProtocolType != g.ProtocolType, by.Protocol != nil && *by.Protocol != protocol:
 		err = ErrInconsistentProtocol
 	case g.phase == preparing:
 		err = ErrRebalancing
@@ -236,7 +259,7 @@ func (c *Coordinator) Sync(ctx context.Context, name string, by MemberRef, assig
 	m.lastSeen = time.Now()
 	if g.phase == stable {
 		defer c.mu.Unlock()
-		return SyncResult{ProtocolType: g.ProtocolType, Protocol: g.Protocol, Assignment: m.Assignment}, nil
+		return SyncResult{ProtocolType: g.ProtocolType, Protocol: protocol, Assignment: m.Assignment}, nil
 	}
 	m.respondSync(SyncResult{Err: ErrRebalancing}) // fail any earlier, abandoned request
 	m.syncWaiter = make(chan SyncResult, 1)
@@ -331,7 +354,7 @@ func (c *Coordinator) ExpireSessions(ctx context.Context, name string) error {
 		return nil
 	})
 	if emptied == nil {
-		return err
+		return ignoreConverted(err)
 	}
 	return c.save(ctx, name, emptied)
 }
@@ -342,14 +365,21 @@ type Description struct {
 	Phase string
 }
 
-// Describe returns the current state of a classic group.
+// Describe returns the current state of a classic group. Any other group has no members.
 func (c *Coordinator) Describe(name string) (Description, error) {
 	var out Description
 	err := c.withGroup(name, func(g *liveGroup) error {
 		out = Description{*g.state(), g.phase.String()}
 		return nil
 	})
-	return out, err
+	return out, ignoreConverted(err)
+}
+
+func ignoreConverted(err error) error {
+	if errors.Is(err, ErrConverted) {
+		return nil
+	}
+	return err
 }
 
 // Rebalancing reports whether the members are joining or waiting for their assignments.
@@ -382,7 +412,13 @@ func (c *Coordinator) Tick(ctx context.Context) {
 	idle := make(map[string]*liveGroup)
 	c.mu.Lock()
 	for name, g := range c.groups {
-		if g.tick(now); g.idle() {
+		g.checkCoverage(now, c.store.PartitionCount)
+		if g.tick(now); !g.idle() {
+			continue
+		}
+		if err := c.checkTenure(name, g.tenure); err != nil {
+			c.dropLocked(name, g, err) // it could never be saved
+		} else {
 			idle[name] = g
 		}
 	}

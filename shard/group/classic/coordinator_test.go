@@ -44,7 +44,9 @@ func (s *memStore) SaveClassic(_ context.Context, group string, state *State) er
 	return nil
 }
 
-func (*memStore) Tenure(string) (uint64, error) { return 0, nil }
+func (*memStore) Tenure(string) (Tenure, error) { return Tenure{}, nil }
+
+func (*memStore) PartitionCount([]string) int { return 0 }
 
 func (s *memStore) LoadClassic(group string) *State {
 	s.mu.Lock()

@@ -15,10 +15,11 @@ var (
 	ErrMemberIDRequired = errors.New("the member must rejoin with its assigned member id")
 	// ErrRebalancing means that the members must rejoin.
 	ErrRebalancing = reason.Sentinel(reason.FencedMemberEpoch, "the group is rebalancing")
+	// ErrConverted means that the coordinator assigns the group's partitions, so that this package does not serve it.
+	ErrConverted = fmt.Errorf("%w: it has members that use the consumer protocol", ErrRebalancing)
 	// ErrIllegalGeneration means that the member has missed a rebalance.
 	ErrIllegalGeneration = reason.Sentinel(reason.FencedMemberEpoch, "the member's generation is not the group's current generation")
-	// ErrInconsistentProtocol means that the member has no protocol in common with the other members, or that the other
-	// members use the consumer protocol.
+	// ErrInconsistentProtocol means that the member has no protocol in common with the other members.
 	ErrInconsistentProtocol = reason.Sentinel(reason.GroupNotEmpty, "the member's protocol is incompatible with the group's")
 	// ErrFencedInstance means that a newer member has the instance id.
 	ErrFencedInstance = reason.Sentinel(reason.InstanceIDInUse, "a newer member has this instance id")

@@ -1,7 +1,7 @@
 package classic
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -45,7 +45,7 @@ type liveGroup struct {
 	State
 
 	log     *slog.Logger // includes the group name
-	tenure  uint64       // see Store.Tenure
+	tenure  Tenure
 	phase   phase
 	members []*member            // in join order
 	pending map[string]time.Time // issued member ids that have not joined yet, with their expiry times
@@ -59,6 +59,8 @@ type liveGroup struct {
 	unsaved *State
 	saveSem chan struct{}
 
+	adopted *coverage // set while the group has the assignment that Adopt gave it
+
 	onRebalance  func(RebalanceStart) // may be nil
 	initialDelay time.Duration        // see Coordinator.InitialDelay
 }
@@ -68,6 +70,7 @@ type member struct {
 	Member
 
 	lastSeen   time.Time
+	admitted   bool            // the member has been part of a generation
 	joinWaiter chan JoinResult // receives the result of a waiting JoinGroup; nil if there is none
 	syncWaiter chan SyncResult // receives the result of a waiting SyncGroup; nil if there is none
 }
@@ -79,7 +82,7 @@ func newLiveGroup(s *State, now time.Time, log *slog.Logger) *liveGroup {
 	}
 	g.State = *s
 	for _, m := range s.Members {
-		g.members = append(g.members, &member{Member: m, lastSeen: now})
+		g.members = append(g.members, &member{Member: m, lastSeen: now, admitted: true})
 		g.phase = stable
 	}
 	return g
@@ -130,12 +133,15 @@ func (g *liveGroup) check(by MemberRef) (*member, error) {
 	switch {
 	case m == nil || by.InstanceID != "" && m.InstanceID != by.InstanceID:
 		return nil, ErrUnknownMember
-	case m.joinWaiter == nil && by.Generation != g.Generation:
+	case m.joinWaiter == nil && by.Generation != g.generationOf(m):
 		return nil, ErrIllegalGeneration
 	default:
 		return m, nil
 	}
 }
+
+// generationOf returns the generation that a member states in its requests.
+func (g *liveGroup) generationOf(m *member) int32 { return cmp.Or(m.Epoch, g.Generation) }
 
 // touch validates a request and extends its member's session. It returns ErrRebalancing if the group is in
 // rejectedPhase.
@@ -189,8 +195,8 @@ func (g *liveGroup) accepts(r *Join) bool {
 	return r.ProtocolType == g.ProtocolType && slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return shared[p.Name] })
 }
 
-// newID returns a new member id that starts with the instance id or the client id.
-func newID(r *Join) string {
+// NewID returns a new member id that starts with the instance id or the client id.
+func (r *Join) NewID() string {
 	name := r.InstanceID
 	if name == "" {
 		name = r.ClientID
@@ -203,7 +209,7 @@ func (g *liveGroup) join(r *Join, now time.Time) (wait chan JoinResult, result *
 	if !g.accepts(r) {
 		return nil, nil, ErrInconsistentProtocol
 	}
-	if protocolBytes(r.Protocols) > maxBytes {
+	if ProtocolBytes(r.Protocols) > maxBytes {
 		return nil, nil, ErrTooLarge
 	}
 	m := g.find(r.MemberID)
@@ -220,20 +226,20 @@ func (g *liveGroup) join(r *Join, now time.Time) (wait chan JoinResult, result *
 	case len(g.members) >= maxMembers || !pending && len(g.pending) >= maxPending:
 		return nil, nil, ErrFull
 	case r.MemberID == "" && r.InstanceID == "" && r.RequireMemberID:
-		id := newID(r)
+		id := r.NewID()
 		g.pending[id] = now.Add(time.Duration(r.SessionTimeoutMs) * time.Millisecond)
 		return nil, &JoinResult{MemberID: id, Generation: -1}, ErrMemberIDRequired
 	default:
 		m = &member{Member: Member{ID: r.MemberID, InstanceID: r.InstanceID}}
 		if m.ID == "" {
-			m.ID = newID(r)
+			m.ID = r.NewID()
 		}
 		delete(g.pending, m.ID)
 		g.members = append(g.members, m)
 		g.updateMember(m, r, now)
 		return g.awaitRebalance(m, now, WithReason("the member joined", r.Reason)), nil, nil
 	}
-	changed := !slices.EqualFunc(m.Protocols, r.Protocols, equalProtocols)
+	changed := !slices.EqualFunc(m.Protocols, r.Protocols, Protocol.Equal)
 	if !changed && (g.phase == completing || g.phase == stable && m.ID != g.Leader) {
 		m.lastSeen = now
 		return nil, g.joinResult(m), nil // the member's previous response was lost
@@ -244,17 +250,13 @@ func (g *liveGroup) join(r *Join, now time.Time) (wait chan JoinResult, result *
 	return g.awaitRebalance(m, now, WithReason(cause, r.Reason)), nil, nil
 }
 
-func equalProtocols(a, b Protocol) bool {
-	return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
-}
-
 // replaceStatic lets a restarted static member take over from its previous incarnation. There is no rebalance if the
 // group is stable and the member's topics and the group's protocol are unchanged. The rest of the subscription is not
 // compared, because it also lists the partitions that the client owns.
 func (g *liveGroup) replaceStatic(m *member, r *Join, now time.Time) (wait chan JoinResult, result *JoinResult, err error) {
 	m.fail(ErrFencedInstance)
 	previousID := m.ID
-	m.ID = newID(r)
+	m.ID = r.NewID()
 	wasLeader := g.Leader == previousID
 	if wasLeader {
 		g.Leader = m.ID
@@ -322,6 +324,7 @@ func (g *liveGroup) prepare(now time.Time, by *member, cause string) {
 	for _, m := range g.members {
 		m.respondSync(SyncResult{Err: ErrRebalancing})
 	}
+	g.adopted = nil
 	g.assigning = false // an assignment that is still being written is for an older generation
 	g.maxDeadline, g.deadline = time.Time{}, now.Add(g.rebalanceTimeout())
 	if g.phase == empty && g.initialDelay > 0 {
@@ -363,7 +366,7 @@ func (g *liveGroup) complete(now time.Time) {
 	g.Protocol = g.selectProtocol()
 	g.phase, g.deadline = completing, now.Add(g.rebalanceTimeout())
 	for _, m := range g.members {
-		m.Assignment = nil
+		m.Assignment, m.Epoch, m.admitted = nil, 0, true
 		if m.joinWaiter != nil {
 			m.lastSeen = now
 			m.joinWaiter <- *g.joinResult(m)

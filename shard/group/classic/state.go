@@ -1,6 +1,8 @@
 package classic
 
 import (
+	"bytes"
+
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
@@ -11,12 +13,20 @@ type Protocol struct {
 	Metadata []byte
 }
 
+// Equal reports whether two protocols have the same name and metadata.
+func (p Protocol) Equal(o Protocol) bool {
+	return p.Name == o.Name && bytes.Equal(p.Metadata, o.Metadata)
+}
+
 // Member is a member of a State.
 type Member struct {
 	ID, InstanceID, ClientID, ClientHost string
 	SessionTimeoutMs, RebalanceTimeoutMs int32
 	Protocols                            []Protocol
 	Assignment                           []byte
+	// Epoch is the member's last epoch in the consumer protocol, which it uses as its generation until it rejoins. It is 0
+	// unless the State is the result of Adopt.
+	Epoch int32
 }
 
 // Subscription returns the member's metadata for a protocol, or nil if the member does not support it.
@@ -33,8 +43,9 @@ func (m *Member) Subscription(protocol string) []byte {
 type State struct {
 	Generation             int32
 	ProtocolType, Protocol string
-	Leader                 string
-	Members                []Member
+	// Leader is empty if there are no members, or if the State is the result of Adopt.
+	Leader  string
+	Members []Member
 }
 
 // sizeBytes returns the total size of the members' ids, subscriptions and assignments.
@@ -42,12 +53,13 @@ func (s *State) sizeBytes() int {
 	n := 0
 	for i := range s.Members {
 		m := &s.Members[i]
-		n += len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.Assignment) + protocolBytes(m.Protocols)
+		n += len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.Assignment) + ProtocolBytes(m.Protocols)
 	}
 	return n
 }
 
-func protocolBytes(protocols []Protocol) int {
+// ProtocolBytes returns the total size of the names and subscriptions in protocols.
+func ProtocolBytes(protocols []Protocol) int {
 	n := 0
 	for _, p := range protocols {
 		n += len(p.Name) + len(p.Metadata)
@@ -63,14 +75,11 @@ func (s *State) Proto() *metav1.ClassicGroup {
 	out := &metav1.ClassicGroup{Generation: s.Generation, ProtocolType: s.ProtocolType, Protocol: s.Protocol, Leader: s.Leader}
 	for i := range s.Members {
 		m := &s.Members[i]
-		member := &metav1.ClassicMember{
+		out.Members = append(out.Members, &metav1.ClassicMember{
 			MemberId: m.ID, InstanceId: m.InstanceID, ClientId: m.ClientID, ClientHost: m.ClientHost,
 			SessionTimeoutMs: m.SessionTimeoutMs, RebalanceTimeoutMs: m.RebalanceTimeoutMs, Assignment: m.Assignment,
-		}
-		for _, p := range m.Protocols {
-			member.Protocols = append(member.Protocols, &metav1.ClassicProtocol{Name: p.Name, Metadata: p.Metadata})
-		}
-		out.Members = append(out.Members, member)
+			Protocols: ProtocolsToProto(m.Protocols), Epoch: m.Epoch,
+		})
 	}
 	return out
 }
@@ -82,14 +91,27 @@ func FromProto(g *metav1.ClassicGroup) *State {
 	}
 	s := &State{Generation: g.GetGeneration(), ProtocolType: g.GetProtocolType(), Protocol: g.GetProtocol(), Leader: g.GetLeader()}
 	for _, m := range g.GetMembers() {
-		member := Member{
+		s.Members = append(s.Members, Member{
 			ID: m.GetMemberId(), InstanceID: m.GetInstanceId(), ClientID: m.GetClientId(), ClientHost: m.GetClientHost(),
 			SessionTimeoutMs: m.GetSessionTimeoutMs(), RebalanceTimeoutMs: m.GetRebalanceTimeoutMs(), Assignment: m.GetAssignment(),
-		}
-		for _, p := range m.GetProtocols() {
-			member.Protocols = append(member.Protocols, Protocol{p.GetName(), p.GetMetadata()})
-		}
-		s.Members = append(s.Members, member)
+			Protocols: ProtocolsFromProto(m.GetProtocols()), Epoch: m.GetEpoch(),
+		})
 	}
 	return s
+}
+
+// ProtocolsToProto converts protocols to their form in the log.
+func ProtocolsToProto(protocols []Protocol) (out []*metav1.ClassicProtocol) {
+	for _, p := range protocols {
+		out = append(out, &metav1.ClassicProtocol{Name: p.Name, Metadata: p.Metadata})
+	}
+	return out
+}
+
+// ProtocolsFromProto is the inverse of ProtocolsToProto.
+func ProtocolsFromProto(protocols []*metav1.ClassicProtocol) (out []Protocol) {
+	for _, p := range protocols {
+		out = append(out, Protocol{p.GetName(), p.GetMetadata()})
+	}
+	return out
 }

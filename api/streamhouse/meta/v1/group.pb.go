@@ -44,7 +44,9 @@ type GroupCommand struct {
 	// If true, delete and forget also discard the offsets of undecided transactions. Requires feature level 13.
 	DiscardPending bool `protobuf:"varint,10,opt,name=discard_pending,json=discardPending,proto3" json:"discard_pending,omitempty"`
 	// May be set together with a commit or discard_pending. Requires feature level 19.
-	Save          *GroupSave `protobuf:"bytes,14,opt,name=save,proto3" json:"save,omitempty"`
+	Save *GroupSave `protobuf:"bytes,14,opt,name=save,proto3" json:"save,omitempty"`
+	// May be set together with a heartbeat that joins a classic group. Requires feature level 19.
+	Conversion    *GroupConversion `protobuf:"bytes,15,opt,name=conversion,proto3" json:"conversion,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +206,13 @@ func (x *GroupCommand) GetSave() *GroupSave {
 	return nil
 }
 
+func (x *GroupCommand) GetConversion() *GroupConversion {
+	if x != nil {
+		return x.Conversion
+	}
+	return nil
+}
+
 type isGroupCommand_Command interface {
 	isGroupCommand_Command()
 }
@@ -275,6 +284,69 @@ func (*GroupCommand_Copy) isGroupCommand_Command() {}
 
 func (*GroupCommand_Undo) isGroupCommand_Command() {}
 
+// GroupConversion moves the members of a classic group into the consumer protocol's membership.
+type GroupConversion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The generation and the member IDs that the group must still have.
+	Generation int32    `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	MemberIds  []string `protobuf:"bytes,2,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
+	// The members that remain, with the partitions that they may own.
+	Members       []*ShardGroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupConversion) Reset() {
+	*x = GroupConversion{}
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupConversion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupConversion) ProtoMessage() {}
+
+func (x *GroupConversion) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupConversion.ProtoReflect.Descriptor instead.
+func (*GroupConversion) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *GroupConversion) GetGeneration() int32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *GroupConversion) GetMemberIds() []string {
+	if x != nil {
+		return x.MemberIds
+	}
+	return nil
+}
+
+func (x *GroupConversion) GetMembers() []*ShardGroupMember {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 // GroupKafkaCommit atomically stores the offsets of a Kafka client.
 type GroupKafkaCommit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -291,7 +363,7 @@ type GroupKafkaCommit struct {
 
 func (x *GroupKafkaCommit) Reset() {
 	*x = GroupKafkaCommit{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +375,7 @@ func (x *GroupKafkaCommit) String() string {
 func (*GroupKafkaCommit) ProtoMessage() {}
 
 func (x *GroupKafkaCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +388,7 @@ func (x *GroupKafkaCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupKafkaCommit.ProtoReflect.Descriptor instead.
 func (*GroupKafkaCommit) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{1}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *GroupKafkaCommit) GetMemberId() string {
@@ -358,7 +430,7 @@ type GroupNativeCommit struct {
 
 func (x *GroupNativeCommit) Reset() {
 	*x = GroupNativeCommit{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +442,7 @@ func (x *GroupNativeCommit) String() string {
 func (*GroupNativeCommit) ProtoMessage() {}
 
 func (x *GroupNativeCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +455,7 @@ func (x *GroupNativeCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupNativeCommit.ProtoReflect.Descriptor instead.
 func (*GroupNativeCommit) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *GroupNativeCommit) GetKind() uint32 {
@@ -411,7 +483,7 @@ type GroupCopy struct {
 
 func (x *GroupCopy) Reset() {
 	*x = GroupCopy{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -423,7 +495,7 @@ func (x *GroupCopy) String() string {
 func (*GroupCopy) ProtoMessage() {}
 
 func (x *GroupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -436,7 +508,7 @@ func (x *GroupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCopy.ProtoReflect.Descriptor instead.
 func (*GroupCopy) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupCopy) GetState() *GroupMirrorState {
@@ -468,7 +540,7 @@ type GroupMirrorState struct {
 
 func (x *GroupMirrorState) Reset() {
 	*x = GroupMirrorState{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +552,7 @@ func (x *GroupMirrorState) String() string {
 func (*GroupMirrorState) ProtoMessage() {}
 
 func (x *GroupMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +565,7 @@ func (x *GroupMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMirrorState.ProtoReflect.Descriptor instead.
 func (*GroupMirrorState) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GroupMirrorState) GetMirrorId() string {
@@ -542,7 +614,7 @@ type GroupKafkaOffset struct {
 
 func (x *GroupKafkaOffset) Reset() {
 	*x = GroupKafkaOffset{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +626,7 @@ func (x *GroupKafkaOffset) String() string {
 func (*GroupKafkaOffset) ProtoMessage() {}
 
 func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +639,7 @@ func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupKafkaOffset.ProtoReflect.Descriptor instead.
 func (*GroupKafkaOffset) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GroupKafkaOffset) GetPartitionId() uint64 {
@@ -623,7 +695,7 @@ type GroupExpire struct {
 
 func (x *GroupExpire) Reset() {
 	*x = GroupExpire{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +707,7 @@ func (x *GroupExpire) String() string {
 func (*GroupExpire) ProtoMessage() {}
 
 func (x *GroupExpire) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +720,7 @@ func (x *GroupExpire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupExpire.ProtoReflect.Descriptor instead.
 func (*GroupExpire) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GroupExpire) GetPartitionIds() []uint64 {
@@ -696,7 +768,7 @@ type GroupForget struct {
 
 func (x *GroupForget) Reset() {
 	*x = GroupForget{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +780,7 @@ func (x *GroupForget) String() string {
 func (*GroupForget) ProtoMessage() {}
 
 func (x *GroupForget) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +793,7 @@ func (x *GroupForget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupForget.ProtoReflect.Descriptor instead.
 func (*GroupForget) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GroupForget) GetPartitionIds() []uint64 {
@@ -737,7 +809,8 @@ type ClassicGroup struct {
 	Generation   int32                  `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	ProtocolType string                 `protobuf:"bytes,2,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
 	Protocol     string                 `protobuf:"bytes,3,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// The ID of the member that computes the assignment.
+	// The ID of the member that computes the assignment. It is empty if the coordinator has assigned the partitions, which
+	// is the case after a conversion from the consumer protocol.
 	Leader        string           `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	Members       []*ClassicMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -746,7 +819,7 @@ type ClassicGroup struct {
 
 func (x *ClassicGroup) Reset() {
 	*x = ClassicGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +831,7 @@ func (x *ClassicGroup) String() string {
 func (*ClassicGroup) ProtoMessage() {}
 
 func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +844,7 @@ func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicGroup.ProtoReflect.Descriptor instead.
 func (*ClassicGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClassicGroup) GetGeneration() int32 {
@@ -820,14 +893,16 @@ type ClassicMember struct {
 	RebalanceTimeoutMs int32                  `protobuf:"varint,6,opt,name=rebalance_timeout_ms,json=rebalanceTimeoutMs,proto3" json:"rebalance_timeout_ms,omitempty"`
 	Protocols          []*ClassicProtocol     `protobuf:"bytes,7,rep,name=protocols,proto3" json:"protocols,omitempty"`
 	// The member's assignment, which is opaque to the coordinator.
-	Assignment    []byte `protobuf:"bytes,8,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	Assignment []byte `protobuf:"bytes,8,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	// The epoch that the member had reached when its group was converted from the consumer protocol, or 0.
+	Epoch         int32 `protobuf:"varint,9,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClassicMember) Reset() {
 	*x = ClassicMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +914,7 @@ func (x *ClassicMember) String() string {
 func (*ClassicMember) ProtoMessage() {}
 
 func (x *ClassicMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +927,7 @@ func (x *ClassicMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicMember.ProtoReflect.Descriptor instead.
 func (*ClassicMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClassicMember) GetMemberId() string {
@@ -911,6 +986,13 @@ func (x *ClassicMember) GetAssignment() []byte {
 	return nil
 }
 
+func (x *ClassicMember) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 // ClassicProtocol is an assignment protocol that a member supports.
 type ClassicProtocol struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -923,7 +1005,7 @@ type ClassicProtocol struct {
 
 func (x *ClassicProtocol) Reset() {
 	*x = ClassicProtocol{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1017,7 @@ func (x *ClassicProtocol) String() string {
 func (*ClassicProtocol) ProtoMessage() {}
 
 func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1030,7 @@ func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicProtocol.ProtoReflect.Descriptor instead.
 func (*ClassicProtocol) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClassicProtocol) GetName() string {
@@ -982,7 +1064,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1076,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1089,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GroupHeartbeat) GetMember() *GroupMemberSpec {
@@ -1061,16 +1143,19 @@ type GroupMemberSpec struct {
 	// topics in the names field.
 	Pattern string `protobuf:"bytes,9,opt,name=pattern,proto3" json:"pattern,omitempty"`
 	// The topics that a member with a pattern subscribes to by name.
-	Names         []string `protobuf:"bytes,10,rep,name=names,proto3" json:"names,omitempty"`
-	Assignor      string   `protobuf:"bytes,11,opt,name=assignor,proto3" json:"assignor,omitempty"`
-	Rack          string   `protobuf:"bytes,12,opt,name=rack,proto3" json:"rack,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Names    []string `protobuf:"bytes,10,rep,name=names,proto3" json:"names,omitempty"`
+	Assignor string   `protobuf:"bytes,11,opt,name=assignor,proto3" json:"assignor,omitempty"`
+	Rack     string   `protobuf:"bytes,12,opt,name=rack,proto3" json:"rack,omitempty"`
+	// Set for a member that uses the classic protocol in a group whose partitions the coordinator assigns. Requires
+	// feature level 19.
+	ClassicProtocols []*ClassicProtocol `protobuf:"bytes,13,rep,name=classic_protocols,json=classicProtocols,proto3" json:"classic_protocols,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GroupMemberSpec) Reset() {
 	*x = GroupMemberSpec{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1167,7 @@ func (x *GroupMemberSpec) String() string {
 func (*GroupMemberSpec) ProtoMessage() {}
 
 func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1180,7 @@ func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMemberSpec.ProtoReflect.Descriptor instead.
 func (*GroupMemberSpec) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupMemberSpec) GetMemberId() string {
@@ -1182,6 +1267,13 @@ func (x *GroupMemberSpec) GetRack() string {
 	return ""
 }
 
+func (x *GroupMemberSpec) GetClassicProtocols() []*ClassicProtocol {
+	if x != nil {
+		return x.ClassicProtocols
+	}
+	return nil
+}
+
 // GroupTopic is a subscribed topic with the IDs of its partitions.
 type GroupTopic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1193,7 +1285,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1297,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1310,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -1249,7 +1341,7 @@ type GroupLeave struct {
 
 func (x *GroupLeave) Reset() {
 	*x = GroupLeave{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1261,7 +1353,7 @@ func (x *GroupLeave) String() string {
 func (*GroupLeave) ProtoMessage() {}
 
 func (x *GroupLeave) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1274,7 +1366,7 @@ func (x *GroupLeave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLeave.ProtoReflect.Descriptor instead.
 func (*GroupLeave) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupLeave) GetMemberId() string {
@@ -1309,7 +1401,7 @@ type GroupDelete struct {
 
 func (x *GroupDelete) Reset() {
 	*x = GroupDelete{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1413,7 @@ func (x *GroupDelete) String() string {
 func (*GroupDelete) ProtoMessage() {}
 
 func (x *GroupDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1426,7 @@ func (x *GroupDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupDelete.ProtoReflect.Descriptor instead.
 func (*GroupDelete) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupDelete) GetUnchangedSinceMs() int64 {
@@ -1371,7 +1463,7 @@ type ShardGroup struct {
 
 func (x *ShardGroup) Reset() {
 	*x = ShardGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1475,7 @@ func (x *ShardGroup) String() string {
 func (*ShardGroup) ProtoMessage() {}
 
 func (x *ShardGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1488,7 @@ func (x *ShardGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroup.ProtoReflect.Descriptor instead.
 func (*ShardGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ShardGroup) GetGroup() string {
@@ -1498,7 +1590,7 @@ type ShardGroupMember struct {
 
 func (x *ShardGroupMember) Reset() {
 	*x = ShardGroupMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1602,7 @@ func (x *ShardGroupMember) String() string {
 func (*ShardGroupMember) ProtoMessage() {}
 
 func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1615,7 @@ func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroupMember.ProtoReflect.Descriptor instead.
 func (*ShardGroupMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ShardGroupMember) GetSpec() *GroupMemberSpec {
@@ -1600,7 +1692,7 @@ var File_streamhouse_meta_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\x1a$streamhouse/meta/v1/group_undo.proto\"\x9a\x06\n" +
+	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\x1a$streamhouse/meta/v1/group_undo.proto\"\xe0\x06\n" +
 	"\fGroupCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12C\n" +
 	"\theartbeat\x18\x02 \x01(\v2#.streamhouse.meta.v1.GroupHeartbeatH\x00R\theartbeat\x127\n" +
@@ -1617,8 +1709,18 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"kafkaRules\x12'\n" +
 	"\x0fdiscard_pending\x18\n" +
 	" \x01(\bR\x0ediscardPending\x122\n" +
-	"\x04save\x18\x0e \x01(\v2\x1e.streamhouse.meta.v1.GroupSaveR\x04saveB\t\n" +
-	"\acommand\"\xbf\x01\n" +
+	"\x04save\x18\x0e \x01(\v2\x1e.streamhouse.meta.v1.GroupSaveR\x04save\x12D\n" +
+	"\n" +
+	"conversion\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConversionR\n" +
+	"conversionB\t\n" +
+	"\acommand\"\x91\x01\n" +
+	"\x0fGroupConversion\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\x05R\n" +
+	"generation\x12\x1d\n" +
+	"\n" +
+	"member_ids\x18\x02 \x03(\tR\tmemberIds\x12?\n" +
+	"\amembers\x18\x03 \x03(\v2%.streamhouse.meta.v1.ShardGroupMemberR\amembers\"\xbf\x01\n" +
 	"\x10GroupKafkaCommit\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12!\n" +
 	"\fmember_epoch\x18\x02 \x01(\x05R\vmemberEpoch\x12?\n" +
@@ -1661,7 +1763,7 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\rprotocol_type\x18\x02 \x01(\tR\fprotocolType\x12\x1a\n" +
 	"\bprotocol\x18\x03 \x01(\tR\bprotocol\x12\x16\n" +
 	"\x06leader\x18\x04 \x01(\tR\x06leader\x12<\n" +
-	"\amembers\x18\x05 \x03(\v2\".streamhouse.meta.v1.ClassicMemberR\amembers\"\xcf\x02\n" +
+	"\amembers\x18\x05 \x03(\v2\".streamhouse.meta.v1.ClassicMemberR\amembers\"\xe5\x02\n" +
 	"\rClassicMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -1674,7 +1776,8 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\tprotocols\x18\a \x03(\v2$.streamhouse.meta.v1.ClassicProtocolR\tprotocols\x12\x1e\n" +
 	"\n" +
 	"assignment\x18\b \x01(\fR\n" +
-	"assignment\"A\n" +
+	"assignment\x12\x14\n" +
+	"\x05epoch\x18\t \x01(\x05R\x05epoch\"A\n" +
 	"\x0fClassicProtocol\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"\xcf\x01\n" +
@@ -1683,7 +1786,7 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\bsequence\x18\x02 \x01(\x03R\bsequence\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x05R\x05epoch\x12\x14\n" +
 	"\x05owned\x18\x04 \x03(\x04R\x05owned\x127\n" +
-	"\x06topics\x18\x05 \x03(\v2\x1f.streamhouse.meta.v1.GroupTopicR\x06topics\"\xfb\x02\n" +
+	"\x06topics\x18\x05 \x03(\v2\x1f.streamhouse.meta.v1.GroupTopicR\x06topics\"\xce\x03\n" +
 	"\x0fGroupMemberSpec\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -1699,7 +1802,8 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x05names\x18\n" +
 	" \x03(\tR\x05names\x12\x1a\n" +
 	"\bassignor\x18\v \x01(\tR\bassignor\x12\x12\n" +
-	"\x04rack\x18\f \x01(\tR\x04rack\"E\n" +
+	"\x04rack\x18\f \x01(\tR\x04rack\x12Q\n" +
+	"\x11classic_protocols\x18\r \x03(\v2$.streamhouse.meta.v1.ClassicProtocolR\x10classicProtocols\"E\n" +
 	"\n" +
 	"GroupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
@@ -1753,58 +1857,62 @@ func file_streamhouse_meta_v1_group_proto_rawDescGZIP() []byte {
 	return file_streamhouse_meta_v1_group_proto_rawDescData
 }
 
-var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_streamhouse_meta_v1_group_proto_goTypes = []any{
 	(*GroupCommand)(nil),      // 0: streamhouse.meta.v1.GroupCommand
-	(*GroupKafkaCommit)(nil),  // 1: streamhouse.meta.v1.GroupKafkaCommit
-	(*GroupNativeCommit)(nil), // 2: streamhouse.meta.v1.GroupNativeCommit
-	(*GroupCopy)(nil),         // 3: streamhouse.meta.v1.GroupCopy
-	(*GroupMirrorState)(nil),  // 4: streamhouse.meta.v1.GroupMirrorState
-	(*GroupKafkaOffset)(nil),  // 5: streamhouse.meta.v1.GroupKafkaOffset
-	(*GroupExpire)(nil),       // 6: streamhouse.meta.v1.GroupExpire
-	(*GroupForget)(nil),       // 7: streamhouse.meta.v1.GroupForget
-	(*ClassicGroup)(nil),      // 8: streamhouse.meta.v1.ClassicGroup
-	(*ClassicMember)(nil),     // 9: streamhouse.meta.v1.ClassicMember
-	(*ClassicProtocol)(nil),   // 10: streamhouse.meta.v1.ClassicProtocol
-	(*GroupHeartbeat)(nil),    // 11: streamhouse.meta.v1.GroupHeartbeat
-	(*GroupMemberSpec)(nil),   // 12: streamhouse.meta.v1.GroupMemberSpec
-	(*GroupTopic)(nil),        // 13: streamhouse.meta.v1.GroupTopic
-	(*GroupLeave)(nil),        // 14: streamhouse.meta.v1.GroupLeave
-	(*GroupDelete)(nil),       // 15: streamhouse.meta.v1.GroupDelete
-	(*ShardGroup)(nil),        // 16: streamhouse.meta.v1.ShardGroup
-	(*ShardGroupMember)(nil),  // 17: streamhouse.meta.v1.ShardGroupMember
-	(*GroupUndo)(nil),         // 18: streamhouse.meta.v1.GroupUndo
-	(*GroupSave)(nil),         // 19: streamhouse.meta.v1.GroupSave
+	(*GroupConversion)(nil),   // 1: streamhouse.meta.v1.GroupConversion
+	(*GroupKafkaCommit)(nil),  // 2: streamhouse.meta.v1.GroupKafkaCommit
+	(*GroupNativeCommit)(nil), // 3: streamhouse.meta.v1.GroupNativeCommit
+	(*GroupCopy)(nil),         // 4: streamhouse.meta.v1.GroupCopy
+	(*GroupMirrorState)(nil),  // 5: streamhouse.meta.v1.GroupMirrorState
+	(*GroupKafkaOffset)(nil),  // 6: streamhouse.meta.v1.GroupKafkaOffset
+	(*GroupExpire)(nil),       // 7: streamhouse.meta.v1.GroupExpire
+	(*GroupForget)(nil),       // 8: streamhouse.meta.v1.GroupForget
+	(*ClassicGroup)(nil),      // 9: streamhouse.meta.v1.ClassicGroup
+	(*ClassicMember)(nil),     // 10: streamhouse.meta.v1.ClassicMember
+	(*ClassicProtocol)(nil),   // 11: streamhouse.meta.v1.ClassicProtocol
+	(*GroupHeartbeat)(nil),    // 12: streamhouse.meta.v1.GroupHeartbeat
+	(*GroupMemberSpec)(nil),   // 13: streamhouse.meta.v1.GroupMemberSpec
+	(*GroupTopic)(nil),        // 14: streamhouse.meta.v1.GroupTopic
+	(*GroupLeave)(nil),        // 15: streamhouse.meta.v1.GroupLeave
+	(*GroupDelete)(nil),       // 16: streamhouse.meta.v1.GroupDelete
+	(*ShardGroup)(nil),        // 17: streamhouse.meta.v1.ShardGroup
+	(*ShardGroupMember)(nil),  // 18: streamhouse.meta.v1.ShardGroupMember
+	(*GroupUndo)(nil),         // 19: streamhouse.meta.v1.GroupUndo
+	(*GroupSave)(nil),         // 20: streamhouse.meta.v1.GroupSave
 }
 var file_streamhouse_meta_v1_group_proto_depIdxs = []int32{
-	11, // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
-	14, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
-	15, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
-	8,  // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	7,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
-	1,  // 5: streamhouse.meta.v1.GroupCommand.commit:type_name -> streamhouse.meta.v1.GroupKafkaCommit
-	6,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
-	2,  // 7: streamhouse.meta.v1.GroupCommand.native_commit:type_name -> streamhouse.meta.v1.GroupNativeCommit
-	3,  // 8: streamhouse.meta.v1.GroupCommand.copy:type_name -> streamhouse.meta.v1.GroupCopy
-	18, // 9: streamhouse.meta.v1.GroupCommand.undo:type_name -> streamhouse.meta.v1.GroupUndo
-	19, // 10: streamhouse.meta.v1.GroupCommand.save:type_name -> streamhouse.meta.v1.GroupSave
-	5,  // 11: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	4,  // 12: streamhouse.meta.v1.GroupCopy.state:type_name -> streamhouse.meta.v1.GroupMirrorState
-	5,  // 13: streamhouse.meta.v1.GroupCopy.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	9,  // 14: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
-	10, // 15: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
-	12, // 16: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	13, // 17: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	13, // 18: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	17, // 19: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
-	8,  // 20: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	4,  // 21: streamhouse.meta.v1.ShardGroup.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
-	12, // 22: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	12, // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
+	15, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
+	16, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
+	9,  // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	8,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
+	2,  // 5: streamhouse.meta.v1.GroupCommand.commit:type_name -> streamhouse.meta.v1.GroupKafkaCommit
+	7,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
+	3,  // 7: streamhouse.meta.v1.GroupCommand.native_commit:type_name -> streamhouse.meta.v1.GroupNativeCommit
+	4,  // 8: streamhouse.meta.v1.GroupCommand.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	19, // 9: streamhouse.meta.v1.GroupCommand.undo:type_name -> streamhouse.meta.v1.GroupUndo
+	20, // 10: streamhouse.meta.v1.GroupCommand.save:type_name -> streamhouse.meta.v1.GroupSave
+	1,  // 11: streamhouse.meta.v1.GroupCommand.conversion:type_name -> streamhouse.meta.v1.GroupConversion
+	18, // 12: streamhouse.meta.v1.GroupConversion.members:type_name -> streamhouse.meta.v1.ShardGroupMember
+	6,  // 13: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	5,  // 14: streamhouse.meta.v1.GroupCopy.state:type_name -> streamhouse.meta.v1.GroupMirrorState
+	6,  // 15: streamhouse.meta.v1.GroupCopy.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	10, // 16: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
+	11, // 17: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
+	13, // 18: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	14, // 19: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	11, // 20: streamhouse.meta.v1.GroupMemberSpec.classic_protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
+	14, // 21: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	18, // 22: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
+	9,  // 23: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	5,  // 24: streamhouse.meta.v1.ShardGroup.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
+	13, // 25: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_group_proto_init() }
@@ -1831,7 +1939,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_group_proto_rawDesc), len(file_streamhouse_meta_v1_group_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
