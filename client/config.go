@@ -35,7 +35,8 @@ type Config struct {
 	// cluster keeps its ID in a recovery from its bucket. One that is created again has a new ID, so it needs a new
 	// Client, or [AnyCluster]. Nodes before version 0.6.0 neither report nor check the ID.
 	ClusterID string
-	// ClientID is an optional name that identifies the application to operators, at most 249 bytes.
+	// ClientID is an optional name that identifies the application to operators, at most 249 bytes. It appears in the
+	// cluster's list of clients, in the nodes' logs and among the members of a consumer group.
 	ClientID string
 	// TLS enables TLS with this configuration. If neither TLS nor TLSFiles is set, connections are not encrypted.
 	TLS *tls.Config

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -52,6 +53,8 @@ type conn struct {
 	hasTokenFile bool
 	cluster      *expectedCluster
 	log          *slog.Logger
+	// clientID is Config.ClientID, encoded for its header.
+	clientID string
 	// unfit is set if the node's last response advised the client to prefer other nodes.
 	unfit atomic.Bool
 	// responded is set once a request has succeeded.
@@ -70,8 +73,9 @@ type conn struct {
 
 func newConn(addr string, cfg Config, creds []grpc.DialOption, cluster *expectedCluster) (*conn, error) {
 	n := &conn{addr: addr, connect: cfg.Dial, hasTokenFile: cfg.TokenFile != "", cluster: cluster, log: cfg.Logger}
+	n.clientID = url.PathEscape(cfg.ClientID)
 	opts := []grpc.DialOption{
-		grpc.WithContextDialer(n.dial),
+		grpc.WithContextDialer(n.dial), grpc.WithUserAgent(userAgent()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: firstBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxBackoff},
 			MinConnectTimeout: cfg.DialTimeout,
@@ -175,7 +179,7 @@ func (n *conn) unary(ctx context.Context, method string, req, reply any, cc *grp
 	if n.isForeign() {
 		return n.foreignError()
 	}
-	ctx = n.cluster.attach(ctx)
+	ctx = n.withHeaders(ctx)
 	var remote peer.Peer // set only if the request was sent on a connection
 	var trailer metadata.MD
 	opts = append(opts, grpc.Peer(&remote), grpc.Trailer(&trailer))
@@ -199,7 +203,7 @@ func (n *conn) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.Clien
 	if n.isForeign() {
 		return nil, n.foreignError()
 	}
-	s, err := open(secure.WithTokenReload(n.cluster.attach(ctx)), desc, cc, method, opts...)
+	s, err := open(secure.WithTokenReload(n.withHeaders(ctx)), desc, cc, method, opts...)
 	if err != nil {
 		return nil, fromStatus(err, n.addr, false, n.lastDialErr())
 	}

@@ -7,3 +7,7 @@ const UnfitTrailer = "streamhouse-unfit"
 // rejects the RPC with WRONG_CLUSTER before it reads the request. If a unary RPC lacks the header, the node returns the
 // ID of its cluster in a trailer of the same name.
 const ClusterIDHeader = "streamhouse-cluster-id"
+
+// ClientIDHeader is the gRPC and HTTP header with which a client names itself to operators. Its value is
+// percent-encoded, because a header can carry only printable ASCII.
+const ClientIDHeader = "streamhouse-client-id"
