@@ -29,7 +29,7 @@ type audit struct {
 	dropped int               // denials omitted because of maxAuditLines; guarded by mu
 }
 
-type auditLine struct{ decision, user, host, method, operation, resource, acl, cause string }
+type auditLine struct{ decision, user, host, clientID, method, operation, resource, acl, cause string }
 
 func newAudit(cfg Config) *audit {
 	log := cmp.Or(cfg.Audit, slog.New(slog.DiscardHandler))
@@ -62,6 +62,7 @@ func (a *audit) checkWritable(ctx context.Context) error {
 
 func (a *audit) logDenial(ctx context.Context, c *call, d *denial) {
 	l := auditLine{decision: "denied", user: d.user, host: c.host, method: fmt.Sprintf("%.128s", c.method), cause: d.err.Error()}
+	l.clientID = clip(c.client.ID, maxClientIDBytes)
 	if !d.enforced {
 		l.decision = "would deny"
 	}
@@ -93,8 +94,14 @@ func (a *audit) shouldLog(l *auditLine) bool {
 }
 
 func (a *audit) write(ctx context.Context, l *auditLine, count int) {
-	a.log.WarnContext(ctx, "access", "decision", l.decision, "user", l.user, "host", l.host, "method", l.method,
-		"operation", l.operation, "resource", l.resource, "acl", l.acl, "cause", l.cause, "count", count)
+	attrs := []any{
+		"decision", l.decision, "user", l.user, "host", l.host, "method", l.method,
+		"operation", l.operation, "resource", l.resource, "acl", l.acl, "cause", l.cause, "count", count,
+	}
+	if l.clientID != "" {
+		attrs = append(attrs, "client_id", l.clientID)
+	}
+	a.log.WarnContext(ctx, "access", attrs...)
 }
 
 func (a *audit) flush(ctx context.Context) {
@@ -160,6 +167,9 @@ type changeLine struct {
 }
 
 func newChangeLine(ctx context.Context, s *access.State, err error, change string) changeLine {
+	if err != nil {
+		callOf(ctx).failureAudited.Store(true)
+	}
 	return changeLine{actor: actorOf(ctx, s), change: fmt.Sprintf("%.2048s", change), err: err}
 }
 

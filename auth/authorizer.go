@@ -70,6 +70,7 @@ type Authorizer struct {
 	issuer      *issuer
 	metrics     *metrics
 	debts       debts
+	rejections  rejectionLog
 	basicLogins basicLogins
 	hashingSlot chan struct{} // semaphore that limits password hashing to one CPU
 	fakeSaltKey []byte        // key for deriving fake salts for users that do not exist
@@ -89,11 +90,16 @@ func New(cfg Config) *Authorizer {
 	return a
 }
 
-// Run periodically flushes the audit log and drops the quota state of idle users. It returns nil when ctx is done.
+// Run periodically flushes the audit log and the log of rejections, and drops the quota state of idle users. It returns
+// nil when ctx is done.
 func (a *Authorizer) Run(ctx context.Context) error {
 	defer a.audit.flush(ctx)
 	defer func() { a.audit.writeSummaries(ctx, time.Now().Add(summaryInterval)) }()
-	for pause.For(ctx, pause.Aligned(time.Second)) == nil {
+	defer a.rejections.flush(ctx)
+	for seconds := time.Second; pause.For(ctx, pause.Aligned(time.Second)) == nil; seconds += time.Second {
+		if seconds%rejectionInterval == 0 {
+			a.rejections.flush(ctx)
+		}
 		a.audit.flush(ctx)
 		a.audit.writeSummaries(ctx, time.Now())
 		a.debts.sweep()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -134,8 +135,10 @@ type call struct {
 
 	method string
 	rules  Method
-	// clientID is the name that the client has given itself, if its protocol has one.
-	clientID string
+	client Client
+	row    *clients.Row
+	// failureAudited is set once the audit log has a line about a change of this request that has failed.
+	failureAudited atomic.Bool
 	// lastRefresh is the result of the latest metadata refresh. It is reused, so that a request for many resources
 	// needs only one refresh.
 	lastRefresh atomic.Pointer[refreshResult]
@@ -157,10 +160,6 @@ func WithCall(ctx context.Context, c Caller, method string) context.Context {
 func WithRules(ctx context.Context, c Caller, method string, rules Method) context.Context {
 	return context.WithValue(ctx, callKey{}, &call{Caller: c, method: method, rules: rules})
 }
-
-// SetClientID adds the client's id to the request of ctx, for the audit log. A listener learns the id only after it has
-// admitted the request, and must set it before it serves the request.
-func SetClientID(ctx context.Context, id string) { callOf(ctx).clientID = id }
 
 // callOf returns the call stored in ctx. If the listener did not call WithCall, it returns a call without credentials.
 func callOf(ctx context.Context) *call {

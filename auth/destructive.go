@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -166,7 +167,11 @@ type actor struct{ user, host, clientID, method string }
 func actorOf(ctx context.Context, s *access.State) actor {
 	c := callOf(ctx)
 	p, _ := c.principal(s) // the error is irrelevant, because the request has already been allowed
-	return actor{user: p.User, host: c.host, clientID: clip(c.clientID, maxClientIDBytes), method: c.method}
+	who := actor{user: p.User, host: c.host, method: c.method}
+	if c.client.Protocol == clients.Kafka { // CallerName is stored and shown, so its form must not depend on a library's release.
+		who.clientID = clip(c.client.ID, maxClientIDBytes)
+	}
+	return who
 }
 
 // describe returns the subject of a sentence, such as `User alice at 10.0.0.7 (client "billing")`.

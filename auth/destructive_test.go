@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -32,7 +33,7 @@ func newEventFixture(t *testing.T, mode access.Mode) *fixture {
 
 func (f *fixture) kafkaClient(id string) context.Context {
 	ctx := WithCall(f.t.Context(), NewCaller(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 7)}, false, nil), Kafka+"DeleteTopics")
-	SetClientID(ctx, id)
+	SetClient(ctx, Client{Protocol: clients.Kafka, ID: id}, nil)
 	return ctx
 }
 

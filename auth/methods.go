@@ -24,6 +24,8 @@ type Method struct {
 	Diagnostic bool
 	// Quota is the quota that applies in addition to the request quota.
 	Quota access.QuotaKind
+	// Commits marks the requests with which a consumer commits offsets or settles records.
+	Commits bool
 }
 
 const (
@@ -99,7 +101,7 @@ var Methods = map[string]Method{
 	servicePrefix + "ConsumeRecordBatches":   {Permissions: []Permission{ReadTopic, ReadGroup}, Quota: access.ConsumeBytes},
 	servicePrefix + "ConsumeStream":          {Permissions: []Permission{ReadTopic, ReadGroup}, Quota: access.ConsumeBytes},
 	servicePrefix + "ListOffsets":            {Permissions: []Permission{DescribeTopic}},
-	servicePrefix + "CommitOffset":           {Permissions: []Permission{ReadGroup, ReadTopic}},
+	servicePrefix + "CommitOffset":           {Permissions: []Permission{ReadGroup, ReadTopic}, Commits: true},
 	servicePrefix + "GetOffset":              {Permissions: []Permission{DescribeGroup, DescribeTopic}},
 	servicePrefix + "GroupHeartbeat":         {Permissions: []Permission{ReadGroup, ReadTopic}},
 	servicePrefix + "LeaveGroup":             {Permissions: []Permission{ReadGroup}},
@@ -121,7 +123,7 @@ var Methods = map[string]Method{
 	queuePrefix + "CreateQueue":   {Permissions: []Permission{ReadGroup, ReadTopic, AlterGroupConfigs}},
 	queuePrefix + "AlterQueue":    {Permissions: []Permission{AlterGroupConfigs, ReadGroup, DeleteGroup, ReadTopic}},
 	queuePrefix + "Receive":       {Permissions: []Permission{ReadGroup, ReadTopic}, Quota: access.ConsumeBytes},
-	queuePrefix + "Settle":        {Permissions: []Permission{ReadGroup, ReadTopic}},
+	queuePrefix + "Settle":        {Permissions: []Permission{ReadGroup, ReadTopic}, Commits: true},
 	queuePrefix + "ListQueues":    {Permissions: []Permission{DescribeGroup}, AnyUser: true},
 	queuePrefix + "DescribeQueue": {Permissions: []Permission{DescribeGroup}},
 	queuePrefix + "ListUnsettled": {Permissions: []Permission{DescribeGroup, DescribeTopic}},
@@ -243,7 +245,7 @@ var Methods = map[string]Method{
 	HTTPAPI + "GetGroup":      {Permissions: []Permission{DescribeGroup}},
 	HTTPAPI + "DeleteGroup":   {Permissions: []Permission{DeleteGroup}},
 	HTTPAPI + "GetOffsets":    {Permissions: []Permission{DescribeGroup, DescribeTopic}},
-	HTTPAPI + "CommitOffsets": {Permissions: []Permission{ReadGroup, ReadTopic}},
+	HTTPAPI + "CommitOffsets": {Permissions: []Permission{ReadGroup, ReadTopic}, Commits: true},
 	HTTPAPI + "PlanGroupUndo": {Permissions: []Permission{DescribeGroup}},
 	HTTPAPI + "UndoGroup":     {Permissions: []Permission{ReadGroup, ReadTopic}},
 	HTTPAPI + "PlanReset":     {Permissions: []Permission{DescribeGroup, DescribeTopic}},
@@ -252,7 +254,7 @@ var Methods = map[string]Method{
 	HTTPAPI + "CreateQueue":    {Permissions: []Permission{ReadGroup, ReadTopic, AlterGroupConfigs}},
 	HTTPAPI + "AlterQueue":     {Permissions: []Permission{AlterGroupConfigs, ReadGroup, DeleteGroup, ReadTopic}},
 	HTTPAPI + "ReceiveRecords": {Permissions: []Permission{ReadGroup, ReadTopic}, Quota: access.ConsumeBytes},
-	HTTPAPI + "SettleRecords":  {Permissions: []Permission{ReadGroup, ReadTopic}},
+	HTTPAPI + "SettleRecords":  {Permissions: []Permission{ReadGroup, ReadTopic}, Commits: true},
 	HTTPAPI + "ListQueues":     {Permissions: []Permission{DescribeGroup}, AnyUser: true},
 	HTTPAPI + "GetQueue":       {Permissions: []Permission{DescribeGroup}},
 	HTTPAPI + "ListUnsettled":  {Permissions: []Permission{DescribeGroup, DescribeTopic}},

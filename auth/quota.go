@@ -185,6 +185,7 @@ func (a *Authorizer) chargeRequests(ctx context.Context, requests int, limit tim
 func (a *Authorizer) Throttle(ctx context.Context) (time.Duration, error) {
 	q, owed := a.chargeRequests(ctx, 1, maxDelay)
 	if owed > maxDelay {
+		ClientRow(ctx).CountThrottle(maxDelay) // If the client keeps retrying, its retries cover the rest.
 		return 0, quotaExceeded(q, owed)
 	}
 	return owed, nil
@@ -200,11 +201,17 @@ func (a *Authorizer) Delay(ctx context.Context) time.Duration {
 func (a *Authorizer) Wait(ctx context.Context, delay time.Duration) error {
 	for delay > 0 {
 		step := min(delay, maxDelay)
-		if err := pause.For(ctx, step); err != nil {
+		if err := delayClient(ctx, step); err != nil {
 			return err
 		}
 		_, owed := a.chargeRequests(ctx, 0, maxDebt)
 		delay = min(delay-step, owed)
 	}
 	return nil
+}
+
+// delayClient sleeps for d, which counts as the client's throttled time.
+func delayClient(ctx context.Context, d time.Duration) error {
+	ClientRow(ctx).CountThrottle(d)
+	return pause.For(ctx, d)
 }

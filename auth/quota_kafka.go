@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
-	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 // After each response, the node stops reading from a Kafka connection for as long as the connection's user is in debt.
@@ -49,14 +48,14 @@ func (a *Authorizer) WaitForQuota(ctx context.Context, kind access.QuotaKind, n 
 	a.metrics.throttled.WithLabelValues(string(kind)).Inc()
 	owed := a.debts.add(q, n, limit)
 	for ; owed > limit; owed = a.debts.add(q, n, limit) {
-		if err := pause.For(ctx, maxDelay); err != nil {
+		if err := delayClient(ctx, maxDelay); err != nil {
 			return err
 		}
 		q = a.quota(ctx, kind)
 	}
 	defer a.debts.refund(q, n)
 	for ; owed > 0 && a.quota(ctx, kind) == q; owed -= maxDelay { // a new quota starts without debt
-		if err := pause.For(ctx, min(owed, maxDelay)); err != nil {
+		if err := delayClient(ctx, min(owed, maxDelay)); err != nil {
 			return err
 		}
 	}

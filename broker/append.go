@@ -12,6 +12,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -187,6 +188,8 @@ func mayHideEarlierWrite(why reason.Reason) bool {
 
 // outcome returns the written batches, or an error if any batch was not written. After a partial write, the error lists
 // the partitions that were written to, because resending the request would duplicate their records.
+//
+// It also counts the written batches for the client, so it must be called only once.
 func (w *plannedWrite) outcome() ([]StoredBatch, error) {
 	written := make([]StoredBatch, 0, len(w.batches))
 	var firstErr error
@@ -194,6 +197,7 @@ func (w *plannedWrite) outcome() ([]StoredBatch, error) {
 	for _, p := range w.batches {
 		err := p.failure()
 		if err == nil {
+			p.count(w.client)
 			written = append(written, StoredBatch{
 				Partition: p.number, BaseOffset: p.result.BaseOffset, Records: p.records, Duplicate: p.result.Duplicate, Forwarded: p.forwarded,
 			})
@@ -220,6 +224,11 @@ func (w *plannedWrite) outcome() ([]StoredBatch, error) {
 		e = routing.OutcomeUnknown(firstErr)
 	}
 	return nil, partialWriteError(e, written)
+}
+
+// count counts a stored batch for its client, in the measure of streamhouse_producer_bytes_total.
+func (p *partitionBatch) count(client *clients.Row) {
+	client.CountWrite(p.batch.Topic, int(p.batch.PayloadBytes), int(p.records), 1)
 }
 
 // partialWriteError returns a copy of e that also describes the batches that were written.

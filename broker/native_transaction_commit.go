@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -56,6 +57,12 @@ func (b *Broker) CommitTransaction(ctx context.Context, t *NativeTransaction) (N
 	}
 	if err != nil {
 		return NativeProducer{}, err
+	}
+	for _, batch := range p.write.batches { // An abort has none.
+		batch.count(auth.ClientRow(ctx))
+	}
+	if p.offsets != nil {
+		auth.ClientRow(ctx).UseGroup(p.offsets.Group)
 	}
 	return nextProducer(p.ID, result), nil
 }

@@ -9,10 +9,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -71,6 +73,7 @@ type plannedWrite struct {
 	builders []*record.Builder // the builders that own the memory of those batches
 	assigned []int32           // the partition of each record, if the write has AnyPartition
 
+	client     *clients.Row  // counts the stored batches; nil for a write of the node itself
 	quotaTime  time.Duration // see auth.Charge
 	batchEpoch int32         // see batchLeaderEpoch
 
@@ -147,6 +150,7 @@ func (b *Broker) planWith(ctx context.Context, w *Write, validator **registry.Va
 		return nil, err
 	}
 	planned := &plannedWrite{durable: w.Durable, rules: w.Rules, batchEpoch: batchLeaderEpoch(b.meta.View()), validator: *validator}
+	planned.client = auth.ClientRow(ctx)
 	var err error
 	switch {
 	case w.Condition != nil:

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -57,7 +58,7 @@ func (b *Broker) WriteRedriven(ctx context.Context, ref locate.PartitionRef, que
 		return err
 	}
 	nowMs, config := time.Now().UnixMilli(), ref.Topic.EffectiveConfig()
-	planned := &plannedWrite{durable: true, batchEpoch: batchLeaderEpoch(b.meta.View())}
+	planned := &plannedWrite{durable: true, batchEpoch: batchLeaderEpoch(b.meta.View()), client: auth.ClientRow(ctx)}
 	inspector := b.beginValidation(ctx, planned, ref.Topic)
 	stats := record.Stats{Records: int32(len(records)), OldestMs: math.MaxInt64}
 	bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1, ProducerEpoch: share.RedriveEpoch, KeepEpoch: true})

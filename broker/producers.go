@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -101,8 +102,10 @@ func (b *Broker) InitProducer(ctx context.Context, id int64, epoch int32) (newID
 	}
 	if newID, err = b.newProducerID(ctx); err != nil {
 		b.CountProduceError("", err) // A producer without an id sends no request that could fail instead.
+		return 0, 0, err
 	}
-	return newID, 0, err
+	auth.ClientRow(ctx).CountProducer()
+	return newID, 0, nil
 }
 
 // checkAllocated returns an error if the id was never allocated. It waits for a barrier before it rejects an id.

@@ -205,17 +205,14 @@ func (b *Broker) recordOutcome(ctx context.Context, w *streamWrite, r StreamResu
 			w.span.SetStatus(codes.Error, r.Err.Error())
 		}
 	}
-	if !b.log.Enabled(ctx, slog.LevelDebug) {
+	if r.Err != nil || !b.log.Enabled(ctx, slog.LevelDebug) { // The listener logs a failure.
 		return
 	}
-	attrs := []slog.Attr{slog.String("topic", r.Topic)}
+	attrs := b.auth.RequestAttrs(ctx, r.Topic, "")
 	if len(r.Batches) > 0 {
 		first := r.Batches[0]
 		attrs = append(attrs, slog.Int("partition", int(first.Partition)), slog.Int64("offset", first.BaseOffset),
 			slog.Int("records", int(first.Records)), slog.Bool("forwarded", first.Forwarded))
-	}
-	if r.Err != nil {
-		attrs = append(attrs, slog.String("error", r.Err.Error()))
 	}
 	b.log.LogAttrs(ctx, slog.LevelDebug, "completed stream request", attrs...)
 }
@@ -226,12 +223,11 @@ func (p *pipeline) respond(ctx context.Context, s WriteStream) error {
 	var sendErr error
 	for w := range p.results {
 		w.pendingShards.Wait()
-		if sendErr == nil {
-			r := w.result()
+		if r := w.result(); sendErr == nil {
 			p.b.recordOutcome(ctx, w, r)
 			sendErr = s.Send(r)
-		} else if err := w.result().Err; reason.IsOutage(err) {
-			p.b.CountProduceError(w.Topic, err)
+		} else if reason.IsOutage(r.Err) {
+			p.b.CountProduceError(w.Topic, r.Err)
 		}
 		w.done()
 	}

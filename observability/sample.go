@@ -14,6 +14,8 @@ const (
 	sampleBurst  = 10
 	// maxKinds limits the number of kinds that are counted separately in a period.
 	maxKinds = 1024
+	// suppressedField marks a line whose source limits its own rate, with kinds that the sampler cannot tell apart.
+	suppressedField = "suppressed"
 )
 
 // kindFields lists the attributes that distinguish kinds of lines, so that an operator sees a line for each shard and
@@ -46,12 +48,17 @@ func (s *sampler) allow(h *handler, r *slog.Record) bool {
 		return true
 	}
 	kind := hashString(h.hash+uint64(r.Level), r.Message) //nolint:gosec // overflow is harmless in a hash
+	limited := false
 	r.Attrs(func(a slog.Attr) bool {
 		if kindFields[a.Key] {
 			kind = hashString(hashString(kind, a.Key), a.Value.String())
 		}
-		return true
+		limited = a.Key == suppressedField
+		return !limited
 	})
+	if limited {
+		return true
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	count := s.seen[kind]

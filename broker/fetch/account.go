@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -72,6 +73,9 @@ func (rd *Reader) accountPartition(ctx context.Context, ref locate.PartitionRef,
 		part:       func(int) (locate.PartitionRef, int, bool) { return ref, bytes, denied == nil },
 		deny:       func(_ int, err error) { denied = err },
 	})
+	if denied == nil { // The client is a reader even if it has caught up. Only the front end knows how much it sends.
+		auth.ClientRow(ctx).CountRead(ref.Topic.Name, 0, 0)
+	}
 	return denied
 }
 
@@ -88,9 +92,16 @@ func (rd *Reader) accountFetch(ctx context.Context, reads []PartitionRead) {
 		dropRecords(ctx, reads)
 		return
 	}
+	client, counted := auth.ClientRow(ctx), ""
 	for i := range reads {
-		if r := &reads[i]; r.Bytes() > 0 {
+		switch r := &reads[i]; {
+		case r.Bytes() > 0:
 			rd.cfg.CountRecords(r.Topic, "", r.Records.Records)
+			client.CountRead(r.Topic, r.Bytes(), r.Records.Records)
+			counted = r.Topic
+		case r.Err == nil && r.Topic != counted: // The client is a reader even if it has caught up.
+			client.CountRead(r.Topic, 0, 0)
+			counted = r.Topic
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -285,8 +286,12 @@ func (r *TopicReader) Throttle(ctx context.Context, bytes int) error {
 	return r.rd.auth.WaitForQuota(ctx, access.ConsumeBytes, bytes)
 }
 
-// Count adds records that the caller receives to the consumer metrics.
-func (r *TopicReader) Count(records int) { r.rd.cfg.CountRecords(r.topic.Name, "", records) }
+// Count adds records that the caller receives to the consumer metrics and to the caller's row. bytes is the size of their
+// keys, values and headers.
+func (r *TopicReader) Count(ctx context.Context, records, bytes int) {
+	r.rd.cfg.CountRecords(r.topic.Name, "", records)
+	auth.ClientRow(ctx).CountRead(r.topic.Name, bytes, records)
+}
 
 // Await waits at most d for one of the given partitions to get a record at or after its offset. It may return early
 // without such a record, so the caller checks the bounds afterward.

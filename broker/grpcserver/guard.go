@@ -36,6 +36,17 @@ const (
 // it. It must exceed gRPC's pooling threshold, because gRPC never returns a smaller buffer to its pool.
 const minCountedResponseBytes = 32 << 10
 
+// Auth knows the client of the request in a context. *auth.Authorizer implements it. Its methods are safe for concurrent
+// use, and wait for nothing but the log.
+type Auth interface {
+	// Redact removes from an error the details that the client may not see. It is called after the error has been logged.
+	Redact(ctx context.Context, err error) error
+	// RequestAttrs returns the log attributes that name the request and its client.
+	RequestAttrs(ctx context.Context, topic, group string) []slog.Attr
+	// ReportError counts a failed request for its client, and logs it at the given level or above.
+	ReportError(ctx context.Context, log *slog.Logger, level slog.Level, err error, topic, group string, details func() []slog.Attr)
+}
+
 // Config configures a Guard.
 type Config struct {
 	// Name is the logger's name, and Callers is the value of the callers label in the metrics.
@@ -49,9 +60,8 @@ type Config struct {
 	Deadline time.Duration
 	// LargeResponses lists the methods whose responses count toward the in-flight limit until the client has read them.
 	LargeResponses map[string]bool
-	// Redact removes from an error the details that the caller may not see. It is called after the error has been
-	// logged, and may be nil.
-	Redact func(context.Context, error) error
+	// Auth is nil if the callers are nodes.
+	Auth Auth
 	// Logger and Registerer may be nil.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -81,6 +91,7 @@ func NewGuard(cfg Config) *Guard {
 		cfg: cfg, codec: newCodec(), log: newRequestLog(log.With("logger", cfg.Name)),
 		Requests: inflight.NewLimiter(cfg.MaxInflightBytes), Responses: inflight.NewLimiter(cfg.MaxInflightBytes),
 	}
+	g.log.auth = cfg.Auth
 	g.register(cfg.Registerer)
 	return g
 }
@@ -114,12 +125,21 @@ func (g *Guard) Service(d grpc.ServiceDesc) *grpc.ServiceDesc {
 				err := dec(req)
 				if err != nil {
 					g.codec.release(req)
+					g.ReportFailure(ctx, "", err)
 				}
 				return err
 			}, interceptor)
 		}
 	}
 	return &d
+}
+
+// ReportFailure counts and logs a client's request that fails outside the interceptors, such as a request on a stream.
+// topic may be empty.
+func (g *Guard) ReportFailure(ctx context.Context, topic string, err error) {
+	if g.cfg.Auth != nil {
+		g.log.reportFailure(ctx, topic, "", nil, err)
+	}
 }
 
 // Logger returns the request logger.
@@ -171,18 +191,39 @@ func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 		defer g.serving.Add(-1)
 	}
 	started := g.log.start(ss.Context())
+	single := &singleRequest{ServerStream: ss}
+	if !info.IsClientStream && g.cfg.Auth != nil {
+		ss = single
+	}
 	defer func() {
-		g.log.finish(ss.Context(), info.FullMethod, started, nil, nil, err)
+		logged := err
+		if e := reason.Of(err); e != nil && e.Reason == reason.DeadlineExceeded && !e.Outage && ss.Context().Err() != nil {
+			logged = context.Canceled // A deadline is one way for a client to close its stream.
+		}
+		g.log.finish(ss.Context(), info.FullMethod, started, single.req, nil, logged)
 		err = g.status(ss.Context(), err)
 	}()
 	defer RecoverPanic(&err)
 	return handler(srv, ss)
 }
 
+// singleRequest keeps the request of a stream that has only one, for the log.
+type singleRequest struct {
+	grpc.ServerStream
+
+	req any
+}
+
+// RecvMsg implements grpc.ServerStream.
+func (s *singleRequest) RecvMsg(m any) error {
+	s.req = m
+	return s.ServerStream.RecvMsg(m)
+}
+
 // status converts an error to a gRPC status, concealing what the caller in ctx may not see.
 func (g *Guard) status(ctx context.Context, err error) error {
-	if g.cfg.Redact != nil && nativeStatus(err) == nil {
-		err = g.cfg.Redact(ctx, err)
+	if g.cfg.Auth != nil && nativeStatus(err) == nil {
+		err = g.cfg.Auth.Redact(ctx, err)
 	}
 	return ToStatus(err)
 }

@@ -1,9 +1,11 @@
 package grpcserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -14,11 +16,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// requestLog logs RPCs. Failures of this node are logged as errors, and temporary cluster problems as warnings. Client
-// mistakes and successful RPCs are logged at debug level. The slog handler samples the output if failures become
-// frequent.
+// requestLog logs RPCs. Failures of this node are logged as errors, and temporary cluster problems as warnings. The slog
+// handler samples them if they become frequent. auth decides about the mistakes of clients. All other RPCs are logged at
+// debug level.
 type requestLog struct {
-	log *slog.Logger
+	log  *slog.Logger
+	auth Auth // nil if the callers are nodes
 }
 
 func newRequestLog(log *slog.Logger) requestLog {
@@ -36,18 +39,39 @@ func (l *requestLog) start(ctx context.Context) time.Time {
 
 // finish logs a completed RPC. req and res may be nil.
 func (l *requestLog) finish(ctx context.Context, method string, started time.Time, req, res any, err error) {
-	if err != nil {
+	switch {
+	case err != nil && l.auth == nil:
 		l.logFailure(ctx, method, req, err)
-		return
+	case err != nil:
+		topic, group := subjectOf(req)
+		l.reportFailure(ctx, topic, group, req, err)
+	case !started.IsZero():
+		attrs := slices.Concat(l.subjectAttrs(ctx, method, req), requestAttrs(req), responseAttrs(res))
+		l.log.LogAttrs(ctx, slog.LevelDebug, "request", append(attrs, slog.Duration("took", time.Since(started)))...)
 	}
-	if started.IsZero() {
-		return
-	}
-	attrs := append([]slog.Attr{slog.String("method", method)}, requestAttrs(req)...)
-	attrs = append(attrs, responseAttrs(res)...)
-	l.log.LogAttrs(ctx, slog.LevelDebug, "request", append(attrs, slog.Duration("took", time.Since(started)))...)
 }
 
+// reportFailure counts and logs the failed request of a client.
+func (l *requestLog) reportFailure(ctx context.Context, topic, group string, req any, err error) {
+	code := CodeOf(reason.Of(err).Reason)
+	level := LevelOf(code)
+	if st := nativeStatus(err); st != nil {
+		code, level, err = st.Code(), slog.LevelDebug, FromNativeStatus(st)
+	}
+	e := reason.Of(err)
+	if e.Reason == reason.NotLeader || e.Reason == reason.Moved {
+		level = slog.LevelDebug
+	}
+	l.auth.ReportError(ctx, l.log, level, e, cmp.Or(e.Metadata["topic"], topic), group, func() []slog.Attr {
+		attrs := append(requestAttrs(req), slog.String("code", code.String()))
+		if e.Cause != nil {
+			attrs = append(attrs, slog.String("cause", e.Cause.Error()))
+		}
+		return attrs
+	})
+}
+
+// logFailure logs the failed request of another node.
 func (l *requestLog) logFailure(ctx context.Context, method string, req any, err error) {
 	st, _ := status.FromError(ToStatus(err))
 	level := LevelOf(st.Code())
@@ -60,7 +84,7 @@ func (l *requestLog) logFailure(ctx context.Context, method string, req any, err
 	if !l.log.Enabled(ctx, level) {
 		return
 	}
-	attrs := []slog.Attr{slog.String("method", method), slog.String("code", st.Code().String()), slog.String("error", st.Message())}
+	attrs := append(l.subjectAttrs(ctx, method, req), slog.String("code", st.Code().String()), slog.String("error", st.Message()))
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		attrs = append(attrs, slog.String("reason", ReasonName(e.Reason)))
 		if e.Cause != nil {
@@ -70,15 +94,50 @@ func (l *requestLog) logFailure(ctx context.Context, method string, req any, err
 	l.log.LogAttrs(ctx, level, "request failed", append(attrs, requestAttrs(req)...)...)
 }
 
-// requestAttrs returns a request's log attributes, such as its topic and partition.
+// subjectOf returns the topic and the consumer group or queue that a request names. Either may be empty.
+func subjectOf(req any) (topic, group string) {
+	switch r := req.(type) {
+	case interface{ GetTopic() string }:
+		topic = r.GetTopic()
+	case *streamhousev1.CommitTransactionRequest:
+		if len(r.GetWrites()) > 0 {
+			topic = r.GetWrites()[0].GetTopic()
+		}
+	}
+	return topic, GroupOf(req)
+}
+
+// GroupOf returns the consumer group or the queue that a request names, or an empty string.
+func GroupOf(req any) string {
+	switch r := req.(type) {
+	case interface{ GetGroup() string }:
+		return r.GetGroup()
+	case interface{ GetQueue() string }:
+		return r.GetQueue()
+	default:
+		return ""
+	}
+}
+
+// subjectAttrs returns the log attributes that say who has sent a request, and what it is about.
+func (l *requestLog) subjectAttrs(ctx context.Context, method string, req any) []slog.Attr {
+	topic, group := subjectOf(req)
+	if l.auth != nil {
+		return l.auth.RequestAttrs(ctx, topic, group)
+	}
+	attrs := []slog.Attr{slog.String("method", method)}
+	if topic != "" {
+		attrs = append(attrs, slog.String("topic", TruncateName(topic)))
+	}
+	if group != "" {
+		attrs = append(attrs, slog.String("group", TruncateName(group)))
+	}
+	return attrs
+}
+
+// requestAttrs returns a request's other log attributes, such as its partition.
 func requestAttrs(req any) []slog.Attr {
 	var attrs []slog.Attr
-	if r, ok := req.(interface{ GetTopic() string }); ok && r.GetTopic() != "" {
-		attrs = append(attrs, slog.String("topic", TruncateName(r.GetTopic())))
-	}
-	if r, ok := req.(interface{ GetGroup() string }); ok && r.GetGroup() != "" {
-		attrs = append(attrs, slog.String("group", TruncateName(r.GetGroup())))
-	}
 	if r, ok := req.(interface{ GetPartition() int32 }); ok {
 		attrs = append(attrs, slog.Int("partition", int(r.GetPartition())))
 	}

@@ -163,6 +163,22 @@ func nativeStatus(err error) *status.Status {
 	return nil
 }
 
+// FromNativeStatus assigns a reason to the status with which gRPC itself has failed to read a request or send a response.
+func FromNativeStatus(st *status.Status) *reason.Error {
+	e := &reason.Error{Message: st.Message()}
+	switch st.Code() {
+	case codes.ResourceExhausted:
+		e.Reason = reason.RequestTooLarge
+	case codes.Canceled, codes.Unavailable: // the client has left
+		e.Reason = reason.Canceled
+	case codes.DeadlineExceeded:
+		e.Reason = reason.DeadlineExceeded
+	default: // the request is undecodable
+		e.Reason = reason.InvalidField
+	}
+	return e
+}
+
 // TruncateMessage returns an error message as valid UTF-8 of limited length.
 func TruncateMessage(text string) string {
 	text = strings.ToValidUTF8(text, "?")

@@ -50,6 +50,9 @@ type conn struct {
 	mu     sync.Mutex // prevents a wait from starting concurrently with Close
 	waits  sync.WaitGroup
 	closed chan struct{}
+
+	once    sync.Once // see OncePerConn
+	onClose func()    // set within once
 }
 
 // addr is a client's address. It lets an RPC find its connection through peer.FromContext.
@@ -65,6 +68,14 @@ func Conn(ctx context.Context) net.Conn {
 		return c.Conn
 	}
 	return nil
+}
+
+// OncePerConn calls open if it is the first call for the connection of an RPC, and the connection is still open. The
+// function that open returns is called when the connection closes.
+func OncePerConn(ctx context.Context, open func() (onClose func())) {
+	if c := connOf(ctx); c != nil {
+		c.once.Do(func() { c.onClose = open() })
+	}
 }
 
 // RemoteAddr implements net.Conn.
@@ -135,6 +146,9 @@ func (c *conn) Close() error {
 	c.mu.Lock()
 	if !isClosed(c.closed) {
 		close(c.closed)
+		if c.once.Do(func() {}); c.onClose != nil {
+			c.onClose()
+		}
 	}
 	c.mu.Unlock()
 	c.listener.Requests.endConn(c)

@@ -14,6 +14,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -275,6 +276,7 @@ func (r *receiver) respond(ctx context.Context) (*streamhousev1.ReceiveResponse,
 	for _, l := range r.locks {
 		ref, _ := partitionByID(r.view, l.GetLock().GetPartitionId())
 		r.s.reader.CountDelivered(ref, r.queue, len(l.GetRecords()), lockedBytes(l))
+		auth.ClientRow(ctx).CountRead(ref.Topic.Name, routing.PayloadBytes(l.GetRecords()), len(l.GetRecords()))
 	}
 	return res, nil
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/locate"
@@ -207,7 +208,7 @@ func (f *sessionFetch) acquire(ctx context.Context) (done bool) {
 		}
 	}
 	if bytes > 0 && fits && open && ctx.Err() == nil && f.s.auth.TryCharge(ctx, access.ConsumeBytes, bytes) {
-		f.deliver()
+		f.deliver(ctx)
 		return true
 	}
 	for _, c := range claims {
@@ -228,7 +229,7 @@ func reserve(ctx context.Context, bytes int) error {
 	return inflight.Reserve(ctx, bytes)
 }
 
-func (f *sessionFetch) deliver() {
+func (f *sessionFetch) deliver(ctx context.Context) {
 	for _, p := range f.wanted {
 		if p.claim.Records == 0 {
 			continue
@@ -243,6 +244,7 @@ func (f *sessionFetch) deliver() {
 			p.Acquired = splitRanges(p.Acquired, p.claim.Batches, int64(f.limits.BatchSize))
 		}
 		f.s.reader.CountDelivered(p.ref, f.member.Group, p.claim.Records, p.Records.Bytes)
+		auth.ClientRow(ctx).CountRead(p.ref.Topic.Name, p.Records.Bytes, p.claim.Records)
 		p.claim.Batches = nil // The listener frees the records of a response that its client does not read.
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -68,6 +69,7 @@ func (s *Service) Settle(ctx context.Context, req *streamhousev1.SettleRequest) 
 		if err := st.err(); err != nil && !counted && !hasReason(err, reason.AlreadySettled) {
 			topic, _, _ := view.PartitionName(st.GetPartitionId())
 			s.broker.CountConsumeError(topic, name, err)
+			auth.CountFailure(ctx, auth.FailureOf(ctx, err, topic, name)) // The request itself succeeds.
 			counted = true
 		}
 	}

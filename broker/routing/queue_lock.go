@@ -162,6 +162,14 @@ func DeliveryBytes(r *streamhousev1.ConsumedRecord) int {
 	return n
 }
 
+// PayloadBytes returns the size of the keys, values and headers of records.
+func PayloadBytes(records []*streamhousev1.ConsumedRecord) (n int) {
+	for _, r := range records {
+		n += DeliveryBytes(r) - deliveryOverheadBytes - len(r.GetHeaders())*headerOverheadBytes
+	}
+	return n
+}
+
 // lockedOffsets is a cursor over the offsets of ranges.
 type lockedOffsets struct {
 	ranges []share.Range

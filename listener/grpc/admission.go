@@ -48,6 +48,7 @@ func (s *slots) acquire(ctx context.Context) (release func(), err error) {
 // connection. If an RPC has to wait, the tap handle attaches a ticket to its context instead.
 type admission struct {
 	auth                       *auth.Authorizer
+	guard                      *grpcserver.Guard
 	undecided, unauthenticated *slots
 }
 
@@ -74,10 +75,11 @@ func callerOf(ctx context.Context, info *tap.Info) (caller auth.Caller) {
 	return caller
 }
 
-func (a *admission) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
-	caller := callerOf(ctx, info)
-	ctx = auth.WithCall(ctx, caller, info.FullMethodName)
+func (a *admission) tap(ctx context.Context, caller auth.Caller, info *tap.Info) (context.Context, error) {
 	decided, err := a.auth.TryAdmit(ctx)
+	if decided {
+		a.count(ctx, err)
+	}
 	if err != nil {
 		return ctx, err
 	}
@@ -110,16 +112,21 @@ func (a *admission) await(ctx context.Context) (ticket, error) {
 	}
 	ctx, cancel := grpcserver.BeforeDeadline(ctx)
 	defer cancel()
+	var err error
 	if t.releaseSlot != nil {
-		err := a.auth.Admit(ctx)
+		err = a.auth.Admit(ctx)
+		a.count(ctx, err)
 		if t.releaseSlot(); err == nil {
 			t.delay, err = a.auth.Throttle(ctx)
 		}
-		if err != nil {
-			return t, grpcserver.ToStatus(err)
-		}
 	}
-	return t, grpcserver.ToStatus(a.auth.Wait(ctx, t.delay))
+	if err == nil {
+		err = a.auth.Wait(ctx, t.delay)
+	}
+	if err != nil {
+		a.guard.ReportFailure(ctx, "", err)
+	}
+	return t, grpcserver.ToStatus(err)
 }
 
 // service wraps a service so that its unary RPCs complete their admission before the request is read. An interceptor
@@ -155,6 +162,8 @@ func (a *admission) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerIn
 // caller is not admitted.
 func (c *errorCounter) tap(g *grpcserver.Guard, admit *admission) tap.ServerInHandle {
 	return func(ctx context.Context, info *tap.Info) (context.Context, error) {
+		caller := callerOf(ctx, info)
+		ctx = withCall(ctx, caller, info)
 		var err error
 		switch {
 		case g.Requests.Full() && producerMethods[info.FullMethodName]:
@@ -162,8 +171,8 @@ func (c *errorCounter) tap(g *grpcserver.Guard, admit *admission) tap.ServerInHa
 		case g.Responses.Full() && readMethods[info.FullMethodName]:
 			err = inflight.ErrResponseLimit
 		default:
-			if ctx, err = admit.tap(ctx, info); err != nil {
-				return ctx, c.reject(info, err)
+			if ctx, err = admit.tap(ctx, caller, info); err != nil {
+				return ctx, c.reject(ctx, admit, info, err)
 			}
 			inflight.MarkAccepted(ctx)
 			if !admit.auth.TrustsTraceContext(ctx) {
@@ -171,15 +180,17 @@ func (c *errorCounter) tap(g *grpcserver.Guard, admit *admission) tap.ServerInHa
 			}
 			return tracing.ExtractContext(ctx, info)
 		}
-		if !admit.auth.MustAuthenticate(callerOf(ctx, info)) { // do not slow down reads from the connection, because only reading frees capacity
+		if !admit.auth.MustAuthenticate(caller) { // do not slow down reads from the connection, because only reading frees capacity
 			inflight.MarkAccepted(ctx)
 		}
-		return ctx, c.reject(info, err)
+		return ctx, c.reject(ctx, admit, info, err)
 	}
 }
 
-// reject counts an RPC that the tap handle rejects, and returns its status.
-func (c *errorCounter) reject(info *tap.Info, err error) error {
+// reject counts and logs an RPC that the tap handle rejects, and returns its status.
+func (c *errorCounter) reject(ctx context.Context, admit *admission, info *tap.Info, err error) error {
+	admit.count(ctx, err)
+	admit.guard.ReportFailure(ctx, "", err)
 	c.count(info.FullMethodName, nil, err)
 	return grpcserver.ToStatus(err)
 }

@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/fetch"
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -42,6 +44,7 @@ func (s *service) Consume(ctx context.Context, req *streamhousev1.ConsumeRequest
 	if err != nil {
 		return nil, err
 	}
+	auth.ClientRow(ctx).CountRead(r.Topic, routing.PayloadBytes(res.GetRecords()), len(res.GetRecords()))
 	return res, nil
 }
 
@@ -60,6 +63,7 @@ func (s *service) ConsumeRecordBatches(ctx context.Context, req *streamhousev1.C
 		}
 		res.RecordBatches, res.NextOffset, res.LogStartOffset, res.HighWatermark = data, next, f.LogStart, f.HighWatermark
 		res.LastStableOffset, res.LogEndOffset = f.Ends.LastStable, f.Ends.HighWatermark
+		auth.ClientRow(ctx).CountRead(r.Topic, len(data), records)
 		return next, records, nil
 	})
 	if err != nil {
@@ -72,10 +76,13 @@ func (s *service) ConsumeRecordBatches(ctx context.Context, req *streamhousev1.C
 func (s *service) ConsumeStream(req *streamhousev1.ConsumeStreamRequest, stream streamhousev1.StreamHouseService_ConsumeStreamServer) error {
 	ctx, response := s.guard.Responses.WithResponse(stream.Context())
 	defer response.End()
+	client := auth.ClientRow(ctx)
 	err := s.consumeStream(ctx, req, func(res *streamhousev1.ConsumeStreamResponse) error {
 		if err := s.guard.CountResponse(response, res); err != nil {
 			return err
 		}
+		client.CountRead(req.GetTopic(), routing.PayloadBytes(res.GetRecords()), len(res.GetRecords()))
+		client.UseGroup(req.GetGroup())
 		return stream.Send(res)
 	})
 	if err != nil && stream.Context().Err() == nil || reason.IsOutage(err) {

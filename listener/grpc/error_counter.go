@@ -5,13 +5,11 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
-	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // errorCounter counts the failed RPCs of producers and consumers, whether the broker, an interceptor or gRPC itself
@@ -63,13 +61,7 @@ func (c *errorCounter) count(method string, req any, err error) {
 	case producerMethods[method]:
 		c.broker.CountProduceError(topic, err)
 	case isConsumer(method):
-		group := ""
-		if g, ok := req.(interface{ GetGroup() string }); ok {
-			group = g.GetGroup()
-		} else if q, ok := req.(interface{ GetQueue() string }); ok {
-			group = q.GetQueue()
-		}
-		c.broker.CountConsumeError(topic, group, err)
+		c.broker.CountConsumeError(topic, grpcserver.GroupOf(req), err)
 	}
 }
 
@@ -97,16 +89,5 @@ func errorBeforeInterceptors(err error) error {
 	if info, _ := streamhousev1.FindErrorInfo(status.Convert(err)); info != nil { // admission rejected the RPC
 		return grpcserver.FromStatus(err, true)
 	}
-	e := &reason.Error{Cause: err}
-	switch status.Code(err) {
-	case codes.ResourceExhausted:
-		e.Reason = reason.RequestTooLarge
-	case codes.Canceled:
-		e.Reason = reason.Canceled
-	case codes.DeadlineExceeded:
-		e.Reason = reason.DeadlineExceeded
-	default: // the request is undecodable
-		e.Reason = reason.InvalidField
-	}
-	return e
+	return grpcserver.FromNativeStatus(status.Convert(err))
 }

@@ -77,11 +77,11 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	g := grpcserver.NewGuard(grpcserver.Config{
 		Name: "rpc", Callers: "clients", MaxInflightBytes: cfg.MaxInflightBytes, MaxRequestBytes: cfg.MaxRequestBytes,
-		Deadline: routing.DefaultDeadline, LargeResponses: largeResponseMethods(), Redact: cfg.Broker.Auth().Redact, Logger: cfg.Logger, Registerer: cfg.Registerer,
+		Deadline: routing.DefaultDeadline, LargeResponses: largeResponseMethods(), Auth: cfg.Broker.Auth(), Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	counter := &errorCounter{broker: cfg.Broker}
 	own := clusterCheck{id: cfg.ClusterID, auth: cfg.Broker.Auth()}
-	admit := &admission{auth: cfg.Broker.Auth(), undecided: newSlots(maxUndecided), unauthenticated: newSlots(maxUnauthenticated)}
+	admit := &admission{auth: cfg.Broker.Auth(), guard: g, undecided: newSlots(maxUndecided), unauthenticated: newSlots(maxUnauthenticated)}
 	s := &Server{
 		guard: g, errorCounter: counter, admission: admit, service: &service{broker: cfg.Broker, Admin: cfg.Admin, guard: g},
 		maxMessageBytes: 2 * cfg.MaxRequestBytes, maxWaitingBytes: cfg.MaxWaitingBytes, clusterName: cfg.ClusterName,
@@ -89,7 +89,7 @@ func NewServer(cfg Config) (*Server, error) {
 	s.options = []grpc.ServerOption{
 		grpc.InitialWindowSize(streamWindowBytes), grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.MaxRecvMsgSize(s.maxMessageBytes), g.Codec(), grpc.InTapHandle(own.tap(counter.tap(g, admit))),
-		grpc.ChainUnaryInterceptor(own.unary, s.service.markUnfit, counter.unary, g.Unary),
+		grpc.ChainUnaryInterceptor(own.unary, s.service.markUnfit, counter.unary, useGroup, g.Unary),
 		grpc.ChainStreamInterceptor(counter.stream, admit.stream, g.Stream),
 	}
 	if cfg.TracerProvider != nil {

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -19,6 +20,8 @@ type writeStream struct {
 	*service
 
 	stream streamhousev1.StreamHouseService_ProduceStreamServer
+	// received is set after the first request, which has counted as the RPC itself.
+	received bool
 }
 
 var _ broker.WriteStream = (*writeStream)(nil)
@@ -29,6 +32,10 @@ func (s *writeStream) Recv() (*broker.StreamRequest, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.received {
+		auth.Methods[streamhousev1.StreamHouseService_ProduceStream_FullMethodName].Count(auth.ClientRow(s.stream.Context()))
+	}
+	s.received = true
 	out := &broker.StreamRequest{ID: req.GetId(), Traceparent: req.GetTraceparent(), Tracestate: req.GetTracestate()}
 	out.Release, out.Err = s.guard.Admit(s.stream.Context(), req)
 	switch kind := req.GetWrite().(type) {
@@ -64,6 +71,7 @@ func (s *writeStream) Send(r broker.StreamResult) error {
 	}
 	if r.Err != nil {
 		s.broker.CountProduceError(r.Topic, r.Err)
+		s.guard.ReportFailure(s.stream.Context(), r.Topic, r.Err)
 		res.Error = grpcserver.StreamError(s.broker.Auth().Redact(s.stream.Context(), r.Err))
 	}
 	return s.stream.Send(res)

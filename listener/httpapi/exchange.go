@@ -6,11 +6,13 @@ import (
 	"net/http"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -56,9 +58,11 @@ func (x *exchange) serve(ctx context.Context, handler func(context.Context) erro
 	started := time.Now()
 	x.identify(ctx)
 	ctx = auth.WithCall(context.WithValue(ctx, exchangeKey{}, x), x.caller, x.route.method())
+	auth.SetClient(ctx, auth.ClientFromHeaders(clients.HTTP, x.r.Header.Get(streamhousev1.ClientIDHeader), x.r.UserAgent()), nil)
 	ctx, span := x.startSpan(ctx)
 	err := x.run(ctx, handler)
 	if err != nil {
+		x.s.auth.CountRequest(ctx, err) // It may have failed before its admission.
 		x.countFailure(err)
 		x.writeError(x.s.auth.Redact(ctx, err))
 	}
@@ -147,6 +151,7 @@ func (x *exchange) admit(ctx context.Context) error {
 		}
 		return err
 	}
+	s.auth.CountRequest(ctx, nil)
 	delay, err := s.auth.Throttle(ctx)
 	if err != nil {
 		return err

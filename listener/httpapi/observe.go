@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
@@ -25,8 +27,7 @@ func (x *exchange) startSpan(ctx context.Context) (context.Context, trace.Span) 
 	return x.s.tracer.Request(ctx, x.r.Pattern, trace.SpanKindServer)
 }
 
-// observe ends the span of a completed request, and adds the request to the metrics and the log. The log omits the
-// query, which can contain the data that a user searches for.
+// observe ends the span of a completed request, and adds the request to the metrics and the log.
 func (x *exchange) observe(ctx context.Context, span trace.Span, took time.Duration, err error) {
 	if span.IsRecording() {
 		span.SetAttributes(semconv.HTTPRequestMethodKey.String(x.r.Method), semconv.HTTPRoute(x.route.fullPath()), semconv.HTTPResponseStatusCode(x.status))
@@ -36,27 +37,36 @@ func (x *exchange) observe(ctx context.Context, span trace.Span, took time.Durat
 	if !x.route.streams {
 		tracing.Observe(x.s.metrics.duration.WithLabelValues(x.route.operation()), took.Seconds(), span.SpanContext())
 	}
+	x.report(ctx, took, err)
+}
 
-	e, level := reason.Of(err), slog.LevelDebug
-	if e != nil && (!x.route.streams || e.Reason != reason.ShuttingDown) { // a shutdown is a normal end of a stream
-		level = grpcserver.LevelOf(grpcserver.CodeOf(e.Reason))
-	}
-	if !x.s.log.Enabled(ctx, level) {
-		return
-	}
-	attrs := []slog.Attr{slog.String("method", x.route.method()), slog.Int("status", x.status), slog.Duration("took", took)}
-	for _, name := range []string{"topic", "group", "subject"} {
-		if value := x.r.PathValue(name); value != "" {
-			attrs = append(attrs, slog.String(name, grpcserver.TruncateName(value)))
+// report adds the outcome of a request to its client's row and to the log. The log omits the query, which can contain the
+// data that a user searches for.
+func (x *exchange) report(ctx context.Context, took time.Duration, err error) {
+	topic, group := x.r.PathValue("topic"), cmp.Or(x.r.PathValue("group"), x.r.PathValue("queue"))
+	details := func() []slog.Attr {
+		attrs := []slog.Attr{slog.Int("status", x.status), slog.Duration("took", took)}
+		if subject := x.r.PathValue("subject"); subject != "" {
+			attrs = append(attrs, slog.String("subject", grpcserver.TruncateName(subject)))
 		}
+		if e := reason.Of(err); e != nil && e.Cause != nil {
+			attrs = append(attrs, slog.String("cause", e.Cause.Error()))
+		}
+		return attrs
 	}
-	if e == nil {
-		x.s.log.LogAttrs(ctx, level, "request", attrs...)
+	if err == nil {
+		if group != "" && auth.Methods[x.route.method()].OnDataPath() {
+			auth.ClientRow(ctx).UseGroup(group)
+		}
+		if x.s.log.Enabled(ctx, slog.LevelDebug) {
+			x.s.log.LogAttrs(ctx, slog.LevelDebug, "request", append(x.s.auth.RequestAttrs(ctx, topic, group), details()...)...)
+		}
 		return
 	}
-	attrs = append(attrs, slog.String("reason", grpcserver.ReasonName(e.Reason)), slog.String("error", grpcserver.TruncateMessage(e.Message)))
-	if e.Cause != nil {
-		attrs = append(attrs, slog.String("cause", e.Cause.Error()))
+	why := reason.Of(err).Reason
+	level := grpcserver.LevelOf(grpcserver.CodeOf(why))
+	if x.route.streams && why == reason.ShuttingDown { // a shutdown is a normal end of a stream
+		level = slog.LevelDebug
 	}
-	x.s.log.LogAttrs(ctx, level, "request failed", attrs...)
+	x.s.auth.ReportError(ctx, x.s.log, level, err, topic, group, details)
 }

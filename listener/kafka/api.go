@@ -68,6 +68,12 @@ func (a api) withQuota(quota access.QuotaKind) api {
 	return a
 }
 
+// committing returns an entry for a request with which a consumer commits offsets or settles records.
+func (a api) committing() api {
+	a.rules.Commits = true
+	return a
+}
+
 // fromLevel returns an entry whose versions from firstVersion on are neither advertised nor served below a feature level.
 func (a api) fromLevel(level uint32, firstVersion int16) api {
 	a.level, a.levelMin = level, firstVersion

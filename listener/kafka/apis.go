@@ -21,7 +21,7 @@ func apis() map[kmsg.Key]api {
 		kmsg.Fetch:           newAPI(4, 16, (*requestContext).fetch).withUnlisted(18).needs(auth.ReadTopic).withQuota(access.ConsumeBytes),
 		kmsg.ListOffsets:     newAPI(0, 9, (*requestContext).listOffsets).withUnlisted(11).needs(auth.DescribeTopic),
 		kmsg.Metadata:        newAPI(0, 13, (*requestContext).metadata).needs(auth.DescribeTopic).forAnyUser(),
-		kmsg.OffsetCommit:    newAPI(1, 9, (*requestContext).offsetCommit).withUnlisted(10).needs(auth.ReadGroup, auth.ReadTopic),
+		kmsg.OffsetCommit:    newAPI(1, 9, (*requestContext).offsetCommit).withUnlisted(10).needs(auth.ReadGroup, auth.ReadTopic).committing(),
 		kmsg.OffsetFetch:     newAPI(1, 9, (*requestContext).offsetFetch).withUnlisted(10).needs(auth.DescribeGroup, auth.DescribeTopic),
 		kmsg.FindCoordinator: newAPI(0, 6, (*requestContext).findCoordinator).needs(auth.DescribeGroup, auth.DescribeTransactionalID),
 		kmsg.JoinGroup:       newAPI(0, 9, (*requestContext).joinGroup).needs(auth.ReadGroup),
@@ -48,7 +48,7 @@ func apis() map[kmsg.Key]api {
 		kmsg.WriteTxnMarkers: newAPI(1, 1, (*requestContext).writeTxnMarkers).withUnlisted(2).fromLevel(fsm.FeatureLevelTransactions, 0).
 			needs(auth.AlterCluster), // or WriteTransactionalID
 		kmsg.TxnOffsetCommit: newAPI(0, 5, (*requestContext).txnOffsetCommit).fromLevel(fsm.FeatureLevelTransactions, 0).
-			needs(auth.WriteTransactionalID, auth.ReadGroup, auth.ReadTopic),
+			needs(auth.WriteTransactionalID, auth.ReadGroup, auth.ReadTopic).committing(),
 		kmsg.DescribeACLs: newAPI(1, 3, (*requestContext).describeACLs).needs(auth.DescribeCluster),
 		kmsg.CreateACLs:   newAPI(1, 3, (*requestContext).createACLs).needs(auth.AlterCluster),
 		kmsg.DeleteACLs:   newAPI(1, 3, (*requestContext).deleteACLs).needs(auth.AlterCluster),
@@ -93,6 +93,6 @@ func apis() map[kmsg.Key]api {
 		kmsg.ShareFetch: newAPI(1, 2, (*requestContext).shareFetch).fromLevel(fsm.FeatureLevelQueues, 0).
 			needs(auth.ReadGroup, auth.ReadTopic).withQuota(access.ConsumeBytes),
 		kmsg.ShareAcknowledge: newAPI(1, 2, (*requestContext).shareAcknowledge).fromLevel(fsm.FeatureLevelQueues, 0).
-			needs(auth.ReadGroup, auth.ReadTopic),
+			needs(auth.ReadGroup, auth.ReadTopic).committing(),
 	}
 }

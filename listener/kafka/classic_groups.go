@@ -65,6 +65,7 @@ func (c *requestContext) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest
 	}
 	joined, err := g.Join(ctx, join)
 	if res.ErrorCode = joinGroupCode(err, join.Protocols); err != nil {
+		c.explain(ctx, res.ErrorCode, err, "", -1)
 		if joined.MemberID != "" {
 			res.MemberID = joined.MemberID
 		}

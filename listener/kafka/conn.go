@@ -14,7 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
@@ -44,9 +46,8 @@ type conn struct {
 	producer producerConn
 	// unwritten counts the requests that were sent to pending, and whose responses have not been written.
 	unwritten atomic.Int32
-	// clientID is the client id of the latest request. Only the reader uses it.
-	clientID string
-	cancel   context.CancelFunc // cancels the requests in flight
+	client    connClient
+	cancel    context.CancelFunc // cancels the requests in flight
 	// quotaCharged is set once a request has been charged to the user's request quota. Only the reader uses it.
 	quotaCharged bool
 	// lastDone is the done channel of the latest request. Only the reader uses it.
@@ -77,7 +78,7 @@ var errRespond = errors.New("failed to respond")
 func newConn(s *Server, c net.Conn, listener string, cancel context.CancelFunc) *conn {
 	out := &conn{
 		Conn: c, server: s, listener: listener, in: bufio.NewReaderSize(c, readBufferBytes), pending: make(chan *pendingRequest, maxInFlightRequests),
-		cancel: cancel,
+		cancel: cancel, client: connClient{Client: auth.Client{Protocol: clients.Kafka}, stale: true},
 	}
 	out.producer.origin = txn.Origin{Conn: s.accepted.Add(1), SentAfter: time.Now(), StaysOpen: out.staysOpen}
 	out.lookups = failedLookups{closeConn: out.drain, closed: s.lookupConnections}
@@ -163,10 +164,11 @@ func (c *conn) serve(ctx context.Context) {
 	err := c.read(ctx)
 	close(c.pending)
 	wg.Wait()
+	c.client.row.Detach()
 	c.server.shareSessions.disconnect(ctx, c)
 	switch frameErr := new(badFrameError); {
 	case errors.As(err, &frameErr), errors.As(writeErr, &frameErr):
-		c.server.log.Warn("closed a connection after a protocol error", "from", c.RemoteAddr().String(), "client_id", c.clientID, "error", frameErr)
+		c.server.log.Warn("closed a connection after a protocol error", "from", c.RemoteAddr().String(), "client_id", c.client.ID, "error", frameErr)
 	case writeErr != nil, errors.Is(err, errRespond):
 		c.server.log.Debug("closed a connection", "from", c.RemoteAddr().String(), "error", cmp.Or(writeErr, err))
 	}
@@ -214,6 +216,7 @@ func (c *conn) readNext(ctx context.Context) error {
 	p, err := c.dispatch(ctx, r)
 	if err != nil {
 		r.release()
+		c.reportUnanswered(ctx, err)
 		return err
 	}
 	p.throttle = c.server.auth.Delay(ctx)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 )
 
@@ -29,6 +30,17 @@ type requestContext struct {
 	forwardedAdmin bool
 	// onWritten is called after the response is written or the write has failed. It may be nil.
 	onWritten func()
+
+	req kmsg.Request
+	// version is the version that the client has sent. Like rules, it is not set for a forwarded request.
+	version int16
+	rules   auth.Method
+	// started is zero unless successful requests are logged.
+	started time.Time
+	// explained is the worst error that was passed to explain.
+	explained failure
+	// fetched is the first partition for which a fetch returns records, or nil.
+	fetched *fetch.PartitionRead
 }
 
 // lookupTimeout limits the lookup of topics that this node does not know, in case the metadata group is unresponsive.
@@ -40,15 +52,18 @@ const lookupTimeout = time.Second
 func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error) {
 	host, _ := hostPort(c.RemoteAddr().String())
 	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, conn: c, producer: &c.producer}
-	auth.SetClientID(ctx, r.clientID)
 	a, known := c.server.apiAt(r.key, c.server.broker.View().FeatureLevel())
+	req := r.key.Request()
+	rc.req, rc.version, rc.rules = req, r.version, a.rules
+	rc.begin(ctx)
 	if r.key == kmsg.ApiVersions && r.version > a.max {
-		return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return c.server.versions(0, codeUnsupportedVersion), nil }}, nil
+		res := c.server.versions(0, codeUnsupportedVersion)
+		rc.report(ctx, res)
+		return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return res, nil }}, nil
 	}
 	if !known || r.version < a.min || r.version > a.max {
 		return nil, badFrame("unsupported request %s, version %d", r.key.Name(), r.version)
 	}
-	req := r.key.Request()
 	req.SetVersion(r.version)
 	if err := req.ReadFrom(r.body); err != nil {
 		return nil, badFrame("failed to decode request %s, version %d: %s", r.key.Name(), r.version, err)
@@ -76,6 +91,10 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 	if err != nil {
 		return nil, err
 	}
+	if a.rules.AllowAnonymous {
+		rc.countHandshake(ctx, res)
+	}
+	rc.report(ctx, res)
 	res.SetVersion(r.version)
 	return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return res, nil }, onWritten: rc.onWritten}, nil
 }

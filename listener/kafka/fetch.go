@@ -48,7 +48,7 @@ func (c *requestContext) fetch(ctx context.Context, r *kmsg.FetchRequest) (kmsg.
 	reads, indexes := c.planReads(ctx, r, res)
 	wait := min(time.Duration(max(r.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait)
 	c.broker.Reader().ReadPartitions(ctx, reads, int(r.MinBytes), min(int(r.MaxBytes), c.cfg.MaxRequestBytes), wait)
-	res.memory.Shrink(c.fillResponse(r, res, reads, indexes))
+	res.memory.Shrink(c.fillResponse(ctx, r, res, reads, indexes))
 	if session != nil {
 		res.Topics = session.record(res.Topics, r.SessionEpoch > 0)
 	}
@@ -136,7 +136,7 @@ func (c *requestContext) zoneRouting(view *fsm.View, rack string) (inZone bool, 
 }
 
 // fillResponse copies the results of reads into the response, and returns the total size of their records.
-func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse, reads []fetch.PartitionRead, indexes [][2]int) int {
+func (c *requestContext) fillResponse(ctx context.Context, req *kmsg.FetchRequest, res *fetchResponse, reads []fetch.PartitionRead, indexes [][2]int) int {
 	bytes := 0
 	var leaders leaderHints
 	var nodes map[string]endpoint
@@ -145,7 +145,7 @@ func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse
 		partition := &topic.Partitions[indexes[i][1]]
 		fillPartition(req, partition, r)
 		if r.Bytes() > 0 {
-			bytes += r.Bytes()
+			bytes, c.fetched = bytes+r.Bytes(), cmp.Or(c.fetched, r)
 			res.setRecords(topic, partition, fetchedRecords{source: r.Source(), parts: r.Records.Parts})
 		}
 		if r.Redirect != "" {
@@ -161,6 +161,7 @@ func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse
 		partition.CurrentLeader.LeaderID, partition.CurrentLeader.LeaderEpoch = leaders.leader(c, r.LeaderHint)
 		if err := cmp.Or(r.Err, r.Stalled); err != nil && !c.redirects(r.LeaderHint) {
 			c.broker.CountConsumeError(r.Topic, "", err)
+			c.explain(ctx, partition.ErrorCode, err, r.Topic, r.Partition)
 		}
 	}
 	for _, e := range leaders.reported {

@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
@@ -290,8 +291,8 @@ func (s *Server) ServeForwarded(ctx context.Context, r routing.KafkaRequest) ([]
 	}
 	id := &identity{caller: auth.ForwardedCaller(r.User, r.Host)}
 	ctx = auth.WithRules(ctx, id.caller, auth.Kafka+kmsg.NameForKey(r.Key), a.rules)
-	auth.SetClientID(ctx, r.ClientID)
-	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id, forwardedAdmin: r.FromAdminClient}
+	auth.SetClient(ctx, auth.Client{Protocol: clients.Kafka, ID: r.ClientID}, nil)
+	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id, forwardedAdmin: r.FromAdminClient, req: req}
 	res, err := c.handleAsCoordinator(ctx, slot, a, req)
 	if err != nil {
 		return nil, err

@@ -82,7 +82,6 @@ func (c *conn) readRequest(ctx context.Context, size int) (*request, error) {
 		r.release()
 		return nil, err
 	}
-	c.clientID = r.clientID
 	return r, nil
 }
 

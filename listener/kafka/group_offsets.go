@@ -38,6 +38,7 @@ func (c *requestContext) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitR
 			if code != codeNotCoordinator { // a redirect is not a failure, and the request may still be forwarded
 				firstErr = cmp.Or(firstErr, p.Err)
 			}
+			c.explain(ctx, code, p.Err, t.Topic, p.Partition)
 			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 		}
 		if firstErr != nil { // count once per topic, as for a gRPC commit

@@ -62,5 +62,9 @@ func (c *conn) admit(ctx context.Context, size int) (context.Context, error) {
 	if !rules.AllowAnonymous { // the timer is no longer needed: if Admit rejects the caller, the connection is closed
 		c.id.stopTimer()
 	}
-	return ctx, c.server.auth.Admit(ctx)
+	auth.SetClient(ctx, c.client.Client, c.client.row) // The request's own client id is not read until its quota allows it.
+	if err = c.server.auth.Admit(ctx); err != nil {
+		c.reportUnadmitted(ctx, err)
+	}
+	return ctx, err
 }

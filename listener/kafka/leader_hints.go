@@ -1,6 +1,9 @@
 package kafka
 
-import "github.com/streamhouse/streamhouse/broker/locate"
+import (
+	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
 
 // leaderHints collects the current partition leaders to report to a client that contacted the wrong node. Reporting
 // them saves the client a Metadata request (KIP-951).
@@ -29,4 +32,14 @@ func (h *leaderHints) leader(c *requestContext, next locate.LeaderHint) (id, epo
 // every planned transfer, and is no failure of the cluster.
 func (c *requestContext) redirects(hint locate.LeaderHint) bool {
 	return hint.LeaderID != "" && hint.LeaderID != c.cfg.NodeID
+}
+
+var errRedirected = reason.Sentinel(reason.NotLeader, "another node leads the partition")
+
+// unlessRedirect returns err, or an error with the reason NOT_LEADER if err only redirects the client.
+func (c *requestContext) unlessRedirect(err error, hint locate.LeaderHint) error {
+	if err != nil && c.redirects(hint) {
+		return errRedirected
+	}
+	return err
 }

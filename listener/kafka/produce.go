@@ -38,11 +38,10 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 	writes, batches := c.planProduce(ctx, r, res)
 	wait := c.beginWrites(ctx, r, writes)
 	timeout := produceTimeout(r)
-	message := func(err error) *string { return c.message(ctx, err) } // only the outer context identifies the caller
-	return func(ctx context.Context) (kmsg.Response, error) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+	return func(waitCtx context.Context) (kmsg.Response, error) { // Only the outer context identifies the caller.
+		waitCtx, cancel := context.WithTimeout(waitCtx, timeout)
 		defer cancel()
-		wait(ctx)
+		wait(waitCtx)
 		var leaders leaderHints
 		for i, b := range batches {
 			w, out := &writes[i], b.response
@@ -51,7 +50,7 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 			if w.Err == nil {
 				out.BaseOffset, out.LogAppendTime = w.Stored[0].BaseOffset, w.AppendTimeMs
 			} else {
-				out.ErrorMessage = message(w.Err)
+				out.ErrorMessage = c.message(ctx, w.Err)
 				setProduceError(out, r, w, b.follows)
 				if !c.redirects(w.LeaderHint) {
 					c.broker.CountProduceError(w.Topic, w.Err)
@@ -63,6 +62,7 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 			} else {
 				c.gaps.noteOutcome(b.position, out.ErrorCode)
 			}
+			c.explain(ctx, out.ErrorCode, c.unlessRedirect(w.Err, w.LeaderHint), w.Topic, w.Partition)
 			// A rejected batch that follows an unresolved batch stays unresolved. Otherwise the next batch could
 			// overtake the earlier, unresolved one.
 			if w.Err == nil || !producerRetries(out.ErrorCode) && !b.follows {
@@ -72,6 +72,7 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 		for _, e := range leaders.reported {
 			res.Brokers = append(res.Brokers, kmsg.ProduceResponseBroker{NodeID: e.number, Host: e.host, Port: e.port, Rack: e.rack})
 		}
+		c.report(ctx, res)
 		if r.Acks == 0 {
 			return nil, unackedProduceError(res)
 		}
@@ -133,6 +134,7 @@ func (c *requestContext) planProduce(ctx context.Context, r *kmsg.ProduceRequest
 				}
 				out.ErrorCode, out.ErrorMessage = code, c.message(ctx, err)
 				c.broker.CountProduceError(t.Topic, err)
+				c.explain(ctx, code, err, t.Topic, p.Partition)
 				continue
 			}
 			w := broker.Write{Topic: t.Topic, Partition: p.Partition, Batches: p.Records, Rules: shard.KafkaRules}

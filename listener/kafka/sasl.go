@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -56,6 +57,7 @@ func (c *conn) readRawSASL(ctx context.Context, size int) error {
 	}
 	out, err := c.id.step(ctx, in)
 	if err != nil {
+		c.reportUnadmitted(auth.WithRules(ctx, c.id.caller, auth.Kafka+kmsg.SASLAuthenticate.Name(), auth.Method{}), err)
 		return err
 	}
 	frame := [][]byte{binary.BigEndian.AppendUint32(nil, uint32(len(out))), out}

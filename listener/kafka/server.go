@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/queue"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/disk"
+	"github.com/streamhouse/streamhouse/internal/lru"
 )
 
 // Config configures a Server. Broker and Admin must be set.
@@ -78,6 +79,7 @@ type Server struct {
 	stallTimeout time.Duration
 	fetchMetrics fetchMetrics
 	gaps         sequenceGaps
+	software     *lru.Cache[softwareKey, string] // what each client has reported in ApiVersions
 
 	queues        *queue.Service
 	shareSessions *shareSessions
@@ -122,7 +124,7 @@ func NewServer(cfg Config) (*Server, error) {
 		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
-		leaderless:       newLeaderlessCounter(cfg.Registerer),
+		leaderless: newLeaderlessCounter(cfg.Registerer), software: lru.New[softwareKey, string](),
 		staleConnections: newStaleConnectionCounter(cfg.Registerer),
 		stallTimeout:     stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
 	}, nil

@@ -46,6 +46,7 @@ func (c *requestContext) produceByID(ctx context.Context, r *kmsg.ProduceRequest
 			r.Topics = append(r.Topics, t)
 			continue
 		}
+		c.explainID(ctx, code, t.TopicID)
 		out := kmsg.ProduceResponseTopic{TopicID: t.TopicID}
 		for _, p := range t.Partitions {
 			partition := kmsg.NewProduceResponseTopicPartition()

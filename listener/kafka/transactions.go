@@ -103,6 +103,7 @@ func (c *requestContext) txnOffsetCommit(ctx context.Context, r *kmsg.TxnOffsetC
 			code := txnOffsetCommitCode(p.Err, r)
 			if code != codeNotCoordinator && !errors.Is(p.Err, txn.ErrStaleConnection) { // the client retries, which is not a failure
 				firstErr = cmp.Or(firstErr, p.Err)
+				c.explain(ctx, code, p.Err, t.Topic, p.Partition)
 			}
 			out.Partitions = append(out.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 		}

@@ -85,8 +85,17 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 		}
 	}
 	page.Cursor, page.Unconfirmed = s.cursorAt(at.offsets, at.backward), s.unconfirmed(bounds)
-	s.reader.Count(len(page.Records))
+	s.count(ctx, page.Records)
 	return page, nil
+}
+
+// count counts records that the client receives.
+func (s *scope) count(ctx context.Context, records []Record) {
+	bytes := 0
+	for i := range records {
+		bytes += records[i].SizeBytes
+	}
+	s.reader.Count(ctx, len(records), bytes)
 }
 
 // merge runs m within the browser's memory. If it returns records, the reservation remains for the response.
@@ -145,6 +154,6 @@ func (b *Browser) Record(ctx context.Context, src Source, offset int64) (Record,
 	if len(records) == 0 {
 		return Record{}, missing("it was removed, for example by compaction, or it is aborted or a transaction marker")
 	}
-	s.reader.Count(1)
+	s.count(ctx, records[:1])
 	return records[0], nil
 }

@@ -137,7 +137,7 @@ func (s *Search) Run(ctx context.Context, onMatches func([]Record) error, onProg
 		case records := <-found:
 			records = records[:min(len(records), s.req.Limit-s.matches)]
 			s.matches += len(records)
-			s.scope.reader.Count(len(records))
+			s.scope.count(ctx, records)
 			err = s.deliver(ctx, records, onMatches)
 		case <-ticker.C:
 			err = onProgress(s.Progress())

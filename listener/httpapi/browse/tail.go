@@ -99,7 +99,7 @@ func (t *Tail) Next(ctx context.Context) (TailEvent, error) {
 		}
 		checkpoint := t.req.MaxPerSecond == 0 && time.Since(started) >= checkpointInterval && !slices.Equal(from, t.offsets)
 		if len(event.Records) > 0 || event.Skipped > 0 || checkpoint {
-			t.scope.reader.Count(len(event.Records))
+			t.scope.count(ctx, event.Records)
 			return event, nil
 		}
 	}

@@ -1,0 +1,132 @@
+package auth
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/streamhouse/streamhouse/internal/clients"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// maxLoggedNameBytes limits a name in the log, because a client can send one as large as a request. No valid topic or
+// group name is longer. maxLoggedMessageBytes limits an error message.
+const (
+	maxLoggedNameBytes    = 249
+	maxLoggedMessageBytes = 1024
+)
+
+// FailureKind says who has to act on a failed request. A request with several failures is reported with the highest one.
+type FailureKind int
+
+const (
+	// Routine is a normal step of a protocol, such as a redirect, or the result of a check whether a topic exists.
+	Routine FailureKind = iota + 1
+	// Outage is a failure of the cluster.
+	Outage
+	// Rejection is a failure that the client has caused.
+	Rejection
+)
+
+// Failure describes a failed request in the terms that all protocols share.
+type Failure struct {
+	Kind FailureKind
+	// Reason is the name of a reason.Reason, or of a Kafka error that has none.
+	Reason, Message string
+	// Topic and Group may be empty.
+	Topic, Group string
+
+	field string // the invalid field of the request, or empty
+	quota bool
+}
+
+// FailureOf describes the error of the request in ctx.
+func FailureOf(ctx context.Context, err error, topic, group string) Failure {
+	e := reason.Of(err)
+	f := Failure{Kind: Rejection, Reason: e.Reason.String(), Message: e.Message, Topic: topic, Group: group, field: e.Metadata["field"]}
+	switch e.Reason {
+	case reason.NotLeader, reason.Moved, reason.ShuttingDown, reason.ConcurrentTransactions, reason.GroupMirrored, reason.DuplicateSequence,
+		reason.AlreadySettled, reason.StaleCommit, reason.TopicExists, reason.QueueExists, reason.UserExists, reason.MirrorExists:
+		f.Kind = Routine
+	case reason.Canceled:
+		if f.Kind = Routine; e.Outage {
+			f.Kind = Outage
+		}
+	case reason.TopicNotFound, reason.PartitionNotFound, reason.GroupNotFound, reason.SchemaNotFound, reason.TransactionNotFound,
+		reason.UserNotFound, reason.MirrorNotFound, reason.NothingToUndo, reason.UnknownMember, reason.FencedMemberEpoch:
+		if !callOf(ctx).rules.OnDataPath() { // The client checks whether something exists, or learns that it must rejoin.
+			f.Kind = Routine
+		}
+	case reason.NoLeader, reason.ShardNotFound, reason.ReplicaNotReady, reason.OutcomeUnknown, reason.DeadlineExceeded, reason.LogFull,
+		reason.DiskFull, reason.ObjectStoreUnavailable, reason.CorruptData, reason.CoordinatorFull, reason.TooManyTransactions,
+		reason.TopicPromoting, reason.MirrorSourceFailed, reason.Internal, reason.None:
+		f.Kind = Outage
+	case reason.TooManyInflightBytes:
+		if f.quota = e.Metadata["quota"] != ""; !f.quota {
+			f.Kind = Outage
+		}
+	default:
+	}
+	return f
+}
+
+// CountFailure counts a failed request for its client, unless the failure is routine. Exceeding a quota is not a fault,
+// because the throttled time shows it.
+func CountFailure(ctx context.Context, f Failure) {
+	if f.Kind != Routine {
+		ClientRow(ctx).CountFailure(clients.Failure{
+			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: f.Kind == Rejection && !f.quota,
+		})
+	}
+}
+
+// ReportFailure counts a failed request for its client, and logs it. A listener calls it once for each such request.
+//
+// level is the level that the listener gives the failure. A rejection is logged at the info level or above, and at a
+// limited rate, unless the audit log has it already. details returns the fields that are specific to the protocol, and
+// may be nil.
+func (a *Authorizer) ReportFailure(ctx context.Context, log *slog.Logger, level slog.Level, f Failure, details func() []slog.Attr) {
+	CountFailure(ctx, f)
+	c := callOf(ctx)
+	audited := f.Reason == reason.PermissionDenied.String() || f.Reason == reason.Unauthenticated.String() || c.failureAudited.Load()
+	limited := f.Kind == Rejection && !audited
+	if limited {
+		level = max(level, slog.LevelInfo)
+	}
+	if !log.Enabled(ctx, level) {
+		return
+	}
+	attrs := append(a.RequestAttrs(ctx, f.Topic, f.Group), slog.String("reason", f.Reason), slog.String("error", clip(f.Message, maxLoggedMessageBytes)))
+	if details != nil {
+		attrs = append(attrs, details()...)
+	}
+	line := rejectionLine{log, level, attrs}
+	switch {
+	case !limited:
+		log.LogAttrs(ctx, level, "request failed", line.attrs...)
+	case log.Enabled(ctx, slog.LevelDebug), a.rejections.add(c.row, f.Reason, line): // The debug level shows every request.
+		line.write(ctx, 0)
+	}
+}
+
+// ReportError is ReportFailure for the result of FailureOf.
+func (a *Authorizer) ReportError(
+	ctx context.Context, log *slog.Logger, level slog.Level, err error, topic, group string, details func() []slog.Attr,
+) {
+	a.ReportFailure(ctx, log, level, FailureOf(ctx, err, topic, group), details)
+}
+
+// RequestAttrs returns the fields with which the request log of every protocol names a request and its client. topic and
+// group may be empty.
+func (a *Authorizer) RequestAttrs(ctx context.Context, topic, group string) []slog.Attr {
+	c := callOf(ctx)
+	attrs := append(make([]slog.Attr, 0, 16), slog.String("method", clip(c.method, maxLoggedNameBytes)))
+	for _, attr := range []slog.Attr{
+		slog.String("client_id", c.client.ID), slog.String("software", c.client.Software), slog.String("user", a.userOf(&c.Caller)),
+		slog.String("host", c.host), slog.String("topic", topic), slog.String("group", group),
+	} {
+		if value := attr.Value.String(); value != "" {
+			attrs = append(attrs, slog.String(attr.Key, clip(value, maxLoggedNameBytes)))
+		}
+	}
+	return attrs
+}

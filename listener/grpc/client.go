@@ -1,0 +1,51 @@
+package grpc
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/tap"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/grpcserver"
+	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/internal/clients"
+)
+
+// withCall returns the context of a new RPC, with its caller and its client.
+func withCall(ctx context.Context, caller auth.Caller, info *tap.Info) context.Context {
+	ctx = auth.WithCall(ctx, caller, info.FullMethodName)
+	id, userAgent := firstHeader(info, streamhousev1.ClientIDHeader), firstHeader(info, "user-agent")
+	auth.SetClient(ctx, auth.ClientFromHeaders(clients.GRPC, id, userAgent), nil)
+	return ctx
+}
+
+func firstHeader(info *tap.Info, name string) string {
+	if values := info.Header[name]; len(values) > 0 {
+		return values[0]
+	}
+	return ""
+}
+
+// count counts an RPC whose admission has ended with err. A connection belongs to the client of its first RPC that has
+// one, because only an RPC has credentials and headers.
+func (a *admission) count(ctx context.Context, err error) {
+	a.auth.CountRequest(ctx, err)
+	if row := auth.ClientRow(ctx); row != nil && row.Key().Name != clients.FailedLogins {
+		inflight.OncePerConn(ctx, func() (onClose func()) {
+			row.CountConnection()
+			row.Attach()
+			return row.Detach
+		})
+	}
+}
+
+// useGroup is a grpc.UnaryServerInterceptor that lists a group for the clients that read, commit or send heartbeats in it.
+func useGroup(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	res, err := handler(ctx, req)
+	if err == nil && (isConsumer(info.FullMethod) || info.FullMethod == streamhousev1.StreamHouseService_GroupHeartbeat_FullMethodName) {
+		auth.ClientRow(ctx).UseGroup(grpcserver.GroupOf(req))
+	}
+	return res, err
+}
