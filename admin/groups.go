@@ -88,7 +88,7 @@ func (a *Groups) DescribeGroup(ctx context.Context, r *streamhousev1.DescribeGro
 	for _, m := range g.Members {
 		res.Members = append(res.Members, &streamhousev1.GroupMember{
 			MemberId: m.Spec.MemberID, InstanceId: m.Spec.InstanceID, ClientId: m.Spec.ClientID, ClientHost: m.Spec.ClientHost,
-			MemberEpoch: m.Epoch, Topics: m.Spec.Topics, Away: m.Away,
+			MemberEpoch: m.Epoch, Topics: m.Spec.Topics, Away: m.Away, Protocol: string(m.Spec.Protocol()),
 			Assigned: PartitionsToProto(m.Assigned), Revoking: PartitionsToProto(m.Revoking),
 		})
 	}

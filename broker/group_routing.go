@@ -71,7 +71,7 @@ func (b *Broker) addClassicMembers(g *group.NamedState) {
 		m := &g.Classic.Members[i]
 		out := group.Member{Epoch: g.Epoch, Assigned: group.ClassicPartitions(view, m.Assigned()), Spec: group.Spec{
 			MemberID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, ClientHost: m.ClientHost, Topics: g.Classic.Topics(m),
-			SessionTimeoutMs: m.SessionTimeoutMs, RebalanceTimeoutMs: m.RebalanceTimeoutMs,
+			SessionTimeoutMs: m.SessionTimeoutMs, RebalanceTimeoutMs: m.RebalanceTimeoutMs, Protocols: m.Protocols,
 		}}
 		g.Members = append(g.Members, out)
 	}

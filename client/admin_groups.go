@@ -78,6 +78,9 @@ type GroupMember struct {
 	Assigned, Revoking []TopicPartition
 	// Away is true for a static member that has left temporarily. It keeps its partitions until its session expires.
 	Away bool
+	// Protocol is "classic" or "consumer" for the two protocols of Kafka clients, and "grpc" for other members. It is empty
+	// if the node is too old to report it.
+	Protocol string
 }
 
 // GroupPartition describes a consumer group's progress in one partition.
@@ -151,6 +154,7 @@ func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
 		g.Members = append(g.Members, GroupMember{
 			ID: m.GetMemberId(), InstanceID: m.GetInstanceId(), ClientID: m.GetClientId(), Host: m.GetClientHost(), Epoch: m.GetMemberEpoch(),
 			Topics: m.GetTopics(), Assigned: partitionsFrom(m.GetAssigned()), Revoking: partitionsFrom(m.GetRevoking()), Away: m.GetAway(),
+			Protocol: m.GetProtocol(),
 		})
 	}
 	for _, p := range res.GetPartitions() {

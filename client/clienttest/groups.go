@@ -341,7 +341,7 @@ func (n *Node) DescribeGroup(_ context.Context, r *streamhousev1.DescribeGroupRe
 				owners[tp] = id
 			}
 			resp.Members = append(resp.Members, &streamhousev1.GroupMember{
-				MemberId: id, InstanceId: m.spec.GetInstanceId(), ClientId: m.spec.GetClientId(), ClientHost: "127.0.0.1",
+				MemberId: id, InstanceId: m.spec.GetInstanceId(), ClientId: m.spec.GetClientId(), ClientHost: "127.0.0.1", Protocol: "grpc",
 				MemberEpoch: m.epoch, Topics: m.spec.GetTopics(), Assigned: protoPartitions(owned),
 			})
 		}

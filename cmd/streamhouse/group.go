@@ -47,6 +47,7 @@ type (
 		Topics     []string           `json:"topics"`
 		Assigned   map[string][]int32 `json:"assigned"`
 		Revoking   map[string][]int32 `json:"revoking,omitempty"`
+		Protocol   string             `json:"protocol,omitempty"`
 	}
 	groupPartitionJSON struct {
 		Topic         string   `json:"topic"`
@@ -143,7 +144,7 @@ func newGroupJSON(g client.Group) groupJSON {
 	for _, m := range g.Members {
 		j.Members = append(j.Members, groupMemberJSON{
 			MemberID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host, Epoch: m.Epoch, Away: m.Away, Topics: m.Topics,
-			Assigned: byTopic(m.Assigned), Revoking: byTopic(m.Revoking),
+			Assigned: byTopic(m.Assigned), Revoking: byTopic(m.Revoking), Protocol: m.Protocol,
 		})
 	}
 	for _, p := range g.Partitions {
@@ -222,6 +223,9 @@ func (a *app) writeGroup(g groupJSON) error {
 			instance += " (away)"
 		}
 		members.Add(m.MemberID, instance, lines.Cell([]byte(m.ClientID)), m.Host, m.Epoch, partitionsText(m.Assigned), partitionsText(m.Revoking))
+	}
+	if slices.ContainsFunc(g.Members, func(m groupMemberJSON) bool { return m.Protocol != g.Members[0].Protocol }) {
+		members.AddColumn("PROTOCOL", func(row int) string { return g.Members[row].Protocol })
 	}
 	// LAG SECONDS is not next to LAG, because scripts select MEMBER by its position.
 	partitions := a.newTable("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "LAG SECONDS")

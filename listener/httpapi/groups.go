@@ -68,6 +68,7 @@ type Member struct {
 	InstanceID string       `json:"instance_id,omitzero" doc:"The instance id of a static member."`
 	ClientID   string       `json:"client_id" doc:"The name that the application has given itself."`
 	ClientHost string       `json:"client_host" example:"10.0.0.7" doc:"The address that the member connects from."`
+	Protocol   string       `json:"protocol" enum:"classic,consumer,grpc" doc:"The member's group protocol."`
 	Away       bool         `json:"away" doc:"Whether the member is static and has left temporarily."`
 	Topics     []string     `json:"topics" doc:"The subscribed topics."`
 	Assigned   []Assignment `json:"assigned" doc:"The partitions that the member may read."`
@@ -197,6 +198,7 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 		out.Members = append(out.Members, Member{
 			ID: m.Spec.MemberID, InstanceID: m.Spec.InstanceID, ClientID: m.Spec.ClientID, ClientHost: m.Spec.ClientHost, Away: m.Away,
 			Topics: m.Spec.Topics, Assigned: newAssignments(m.Assigned), Revoking: newAssignments(m.Revoking),
+			Protocol: string(m.Spec.Protocol()),
 		})
 	}
 	for _, p := range g.Partitions {

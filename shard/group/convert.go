@@ -67,7 +67,7 @@ func (r *Registry) convertToConsumer(timeMs int64, name string, v *Conversion, h
 	}
 	// If the classic assignment is complete, a static member can change its protocol without a rebalance.
 	if converted.topics = converted.subscribedTopics(h.Topics); epoch != v.Generation || !converted.isSettled() {
-		converted.retarget()
+		converted.topics = nil // makes the heartbeat start a new epoch
 	}
 	cause := converted.causeOf(h)
 	result, err := converted.Heartbeat(h)

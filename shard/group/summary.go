@@ -19,6 +19,18 @@ const (
 	ProtocolConsumer Protocol = "consumer"
 )
 
+// Protocol returns the protocol that a member uses.
+func (s Spec) Protocol() Protocol {
+	switch {
+	case s.IsClassic():
+		return ProtocolClassic
+	case s.Kafka:
+		return ProtocolConsumer
+	default:
+		return ProtocolGRPC
+	}
+}
+
 // Summary describes the membership of a group without listing the members.
 type Summary struct {
 	Name        string

@@ -1221,7 +1221,10 @@ type GroupMember struct {
 	// The partitions that the member has yet to release.
 	Revoking []*TopicPartitions `protobuf:"bytes,8,rep,name=revoking,proto3" json:"revoking,omitempty"`
 	// True for a static member that has left temporarily.
-	Away          bool `protobuf:"varint,9,opt,name=away,proto3" json:"away,omitempty"`
+	Away bool `protobuf:"varint,9,opt,name=away,proto3" json:"away,omitempty"`
+	// "classic" or "consumer" for the two protocols of Kafka clients, and "grpc" for other members. It is empty if the node
+	// runs release 0.5.0 or an earlier one.
+	Protocol      string `protobuf:"bytes,10,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1317,6 +1320,13 @@ func (x *GroupMember) GetAway() bool {
 		return x.Away
 	}
 	return false
+}
+
+func (x *GroupMember) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
 }
 
 // GroupPartition describes a consumer group's progress in one partition.
@@ -1610,7 +1620,7 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\a \x03(\v2\x1e.streamhouse.v1.GroupPartitionR\n" +
 	"partitions\x127\n" +
-	"\bundoable\x18\b \x01(\v2\x1b.streamhouse.v1.GroupChangeR\bundoable\"\xd2\x02\n" +
+	"\bundoable\x18\b \x01(\v2\x1b.streamhouse.v1.GroupChangeR\bundoable\"\xee\x02\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -1622,7 +1632,9 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\x06topics\x18\x06 \x03(\tR\x06topics\x12;\n" +
 	"\bassigned\x18\a \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\bassigned\x12;\n" +
 	"\brevoking\x18\b \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\brevoking\x12\x12\n" +
-	"\x04away\x18\t \x01(\bR\x04away\"\xff\x02\n" +
+	"\x04away\x18\t \x01(\bR\x04away\x12\x1a\n" +
+	"\bprotocol\x18\n" +
+	" \x01(\tR\bprotocol\"\xff\x02\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12)\n" +

@@ -1,0 +1,312 @@
+package group
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/group/classic"
+)
+
+// mixedFixture has the topic "t" with four partitions.
+type mixedFixture struct {
+	*kafkaFixture
+	ids []uint64
+}
+
+func newMixedFixture(t *testing.T) *mixedFixture {
+	t.Helper()
+	f := newKafkaFixture(t, fsm.FeatureLevelMixedGroups)
+	return &mixedFixture{f, f.createTopic("t", 4)}
+}
+
+func rangeProtocol(owned ...int32) []classic.Protocol {
+	s := kmsg.ConsumerMemberMetadata{Version: 1, Topics: []string{"t"}}
+	if len(owned) > 0 {
+		s.OwnedPartitions = []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: "t", Partitions: owned}}
+	}
+	return []classic.Protocol{{Name: "range", Metadata: s.AppendTo(nil)}}
+}
+
+// classicMemberOf returns a member of a stored generation. Its instance id is the upper case of its first letter.
+func classicMemberOf(id string, assigned []int32, owned ...int32) classic.Member {
+	return classic.Member{
+		ID: id, InstanceID: string(id[0] - 'a' + 'A'), SessionTimeoutMs: 10_000, RebalanceTimeoutMs: 60_000, Protocols: rangeProtocol(owned...),
+		Assignment: classic.EncodeAssignment([]classic.TopicPartitions{{Topic: "t", Partitions: assigned}}, nil),
+	}
+}
+
+func generationOf(number int32, members ...classic.Member) *classic.State {
+	return &classic.State{Generation: number, ProtocolType: classic.ConsumerType, Protocol: "range", Leader: members[0].ID, Members: members}
+}
+
+func (f *mixedFixture) store(s *classic.State) {
+	f.t.Helper()
+	require.NoError(f.t, classicStore{f.Coordinator}.SaveClassic(f.t.Context(), "g", s))
+	f.failOver()
+}
+
+// startPair stores generation 5, in which a and b have two partitions each.
+func (f *mixedFixture) startPair() {
+	f.t.Helper()
+	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1}), classicMemberOf("b", []int32{2, 3})))
+}
+
+func (f *mixedFixture) joinConsumer(id string) Result {
+	f.t.Helper()
+	return f.send(ConsumerHeartbeat{MemberID: id, Names: []string{"t"}})
+}
+
+func (f *mixedFixture) tryJoin(id, instance string, owned ...int32) (classic.JoinResult, error) {
+	return f.JoinClassic(f.t.Context(), &classic.Join{
+		Group: "g", MemberID: id, InstanceID: instance, SessionTimeoutMs: 10_000, RebalanceTimeoutMs: 60_000,
+		ProtocolType: classic.ConsumerType, Protocols: rangeProtocol(owned...), RequireMemberID: true,
+	})
+}
+
+// rejoin sends JoinGroup and SyncGroup in a mixed group.
+func (f *mixedFixture) rejoin(id, instance string, owned ...int32) (by classic.MemberRef, assigned []int32) {
+	f.t.Helper()
+	joined, err := f.tryJoin(id, instance, owned...)
+	require.NoError(f.t, err)
+	by = classic.MemberRef{MemberID: joined.MemberID, InstanceID: instance, Generation: joined.Generation}
+	synced, err := f.SyncClassic(f.t.Context(), "g", by, nil)
+	require.NoError(f.t, err)
+	for _, tp := range (&classic.Member{Assignment: synced.Assignment}).Assigned() {
+		assigned = append(assigned, tp.Partitions...)
+	}
+	return by, assigned
+}
+
+func (f *mixedFixture) beat(id string, generation int32) error {
+	return f.HeartbeatClassic("g", classic.MemberRef{MemberID: id, Generation: generation})
+}
+
+func (f *mixedFixture) phase() string {
+	f.t.Helper()
+	d, err := f.classic.Describe("g")
+	require.NoError(f.t, err)
+	return d.Phase
+}
+
+func TestCooperativeMemberHandsOverAfterConversion(t *testing.T) {
+	f := newMixedFixture(t)
+	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1, 2, 3})))
+	require.Empty(t, f.joinConsumer("k").Assigned)
+	f.failOver()
+	require.ErrorIs(t, f.beat("a", 5), classic.ErrRebalancing)
+	require.ErrorIs(t, f.beat("a", 4), classic.ErrIllegalGeneration)
+
+	by, kept := f.rejoin("a", "A", 0, 1, 2, 3)
+	require.Equal(t, []int32{0, 1}, kept)
+	require.EqualValues(t, 5, by.Generation)
+	require.Empty(t, f.poll("k").Assigned, "the classic member is still revoking")
+	require.NoError(t, f.commitAs("a", 5, Offset{PartitionID: f.ids[3], Offset: 7}))
+
+	by, _ = f.rejoin("a", "A", kept...)
+	require.NoError(t, f.beat("a", by.Generation))
+	require.Equal(t, f.ids[2:], f.poll("k").Assigned)
+	require.NoError(t, f.commitAs("a", 5, Offset{PartitionID: f.ids[0], Offset: 1}))
+	require.ErrorIs(t, f.commitAs("a", 5, Offset{PartitionID: f.ids[3], Offset: 1}), classic.ErrIllegalGeneration)
+}
+
+func TestConversionKeepsPartitionsThatAreBeingRevoked(t *testing.T) {
+	f := newMixedFixture(t)
+	// This is the first of the two generations of a cooperative rebalance.
+	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1}, 0, 1, 2, 3), classicMemberOf("b", nil)))
+	require.Empty(t, f.joinConsumer("k").Assigned)
+	_, assigned := f.rejoin("b", "B")
+	require.Empty(t, assigned)
+
+	f.rejoin("a", "A", 0, 1)
+	require.Len(t, f.poll("k").Assigned, 1)
+}
+
+func TestConversionDuringClassicRebalance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMixedFixture(t)
+		f.startPair()
+		require.NoError(t, f.RemoveMember(t.Context(), "g", classic.MemberRef{MemberID: "b"}))
+		invitation, err := f.tryJoin("", "")
+		require.ErrorIs(t, err, classic.ErrMemberIDRequired)
+		waiting := make(chan error)
+		go func() { _, err := f.tryJoin(invitation.MemberID, ""); waiting <- err }()
+		synctest.Wait()
+
+		require.Equal(t, f.ids[2:], f.joinConsumer("k").Assigned, "the member that left holds nothing, although it is still stored")
+		require.ErrorIs(t, <-waiting, classic.ErrRebalancing)
+		f.rejoin(invitation.MemberID, "")
+		require.Len(t, f.registry.groups["g"].state().Members, 3)
+	})
+}
+
+func TestConversionOfAnOutdatedGenerationIsRejected(t *testing.T) {
+	for name, next := range map[string]*classic.State{
+		"a new generation":          generationOf(6, classicMemberOf("a", []int32{2, 3}), classicMemberOf("b", []int32{0, 1})),
+		"a restarted static member": generationOf(5, classicMemberOf("a", []int32{0, 1}), classicMemberOf("b2", []int32{2, 3})),
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newMixedFixture(t)
+			f.startPair()
+			h := joinHeartbeat("k", "t")
+			h.Topics = map[string][]uint64{"t": f.ids}
+			v, err := f.prepareConversion(t.Context(), "g", &h)
+			require.NoError(t, err)
+			f.store(next)
+			_, err = f.propose(t.Context(), Command{Group: "g", Heartbeat: &h, Conversion: v})
+			require.ErrorIs(t, err, errStaleConversion)
+			require.Equal(t, "Stable", f.phase())
+		})
+	}
+}
+
+func TestCommitsInFlightSurviveConversions(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	offsets := []Offset{{PartitionID: f.ids[0], Offset: 3}}
+	pend := func(p PendingCommit) error { return f.registry.AddPending(1, &p, nothingDropped) }
+	prepare := func() PendingCommit {
+		p, err := f.PrepareTransactional("g", classic.MemberRef{MemberID: "a", Generation: 5}, offsets)
+		require.NoError(t, err)
+		return p
+	}
+	beforeUpgrade := prepare()
+	f.joinConsumer("k")
+	require.NoError(t, pend(beforeUpgrade))
+	beforeDowngrade := prepare()
+	f.leave("k")
+	require.NoError(t, pend(beforeDowngrade))
+	require.NoError(t, pend(prepare()))
+}
+
+func TestGroupReturnsToClassicProtocol(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	f.joinConsumer("k")
+	a, _ := f.rejoin("a", "A")
+	f.leave("k")
+	for range 2 {
+		require.Equal(t, "PreparingRebalance", f.phase())
+		// The two members are in different epochs, and neither may lose its partitions without a commit.
+		require.ErrorIs(t, f.beat("a", a.Generation), classic.ErrRebalancing)
+		require.ErrorIs(t, f.beat("b", 5), classic.ErrRebalancing)
+		require.NoError(t, f.commitAs("b", 5, Offset{PartitionID: f.ids[3], Offset: 7}))
+		f.failOver()
+	}
+	native := Spec{MemberID: "m", Topics: []string{"t"}, SessionTimeoutMs: 1000, RebalanceTimeoutMs: 1000}
+	_, err := f.RunGroup(t.Context(), Command{Group: "g", Heartbeat: &Heartbeat{Spec: native, Epoch: 6, Sequence: 2}})
+	require.ErrorIs(t, err, ErrUnknownMember, "a removed member must be told to rejoin")
+
+	f.joinConsumer("k")
+	require.Equal(t, f.ids[2:], f.member("b").Assigned, "a second conversion knows what the first one knew")
+	require.ErrorIs(t, f.beat("b", 5), classic.ErrRebalancing)
+}
+
+func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	require.Equal(t, f.ids[:2], f.send(ConsumerHeartbeat{MemberID: "k", InstanceID: new("A"), Names: []string{"t"}}).Assigned)
+	require.ErrorIs(t, f.HeartbeatClassic("g", classic.MemberRef{MemberID: "a", InstanceID: "A", Generation: 5}), classic.ErrFencedInstance)
+	require.NoError(t, f.beat("b", 5))
+
+	_, assigned := f.rejoin("", "A")
+	require.Equal(t, []int32{0, 1}, assigned)
+	f.classic.Tick(t.Context())
+	require.Equal(t, "Stable", f.phase())
+
+	// No member leads the group, so the coordinator has to notice new partitions.
+	f.deleteTopic("t")
+	f.createTopic("t", 5)
+	f.classic.Tick(t.Context())
+	require.ErrorIs(t, f.beat("b", 5), classic.ErrRebalancing)
+}
+
+func TestClassicMemberOfMixedGroupMustRejoinInTime(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	f.joinConsumer("k")
+	f.rejoin("b", "B")
+	start := time.Now()
+	heard := func(after time.Duration) []knownMember {
+		for _, id := range []string{"a", "b", "k"} {
+			_, _ = f.sessions.touchNext(memberKey{"g", id}, -1, 0, start.Add(after))
+		}
+		return f.sessions.expired(f.members(), start.Add(after))
+	}
+	require.Empty(t, heard(0))
+	require.Empty(t, heard(61*time.Second), "the member may still be consuming")
+	require.ErrorIs(t, f.beat("a", 5), ErrUnknownMember)
+	expired := heard(72 * time.Second)
+	require.Len(t, expired, 1)
+	f.remove(t.Context(), expired[0])
+
+	_, err := f.tryJoin("a", "", 0, 1)
+	require.ErrorIs(t, err, ErrUnknownMember, "a removed member must first drop its partitions")
+	invitation, _ := f.tryJoin("", "", 0, 1)
+	f.rejoin(invitation.MemberID, "", 0, 1)
+}
+
+func TestGroupsThatCannotBeConverted(t *testing.T) {
+	for cause, change := range map[string]func(*classic.State){
+		`protocol type "connect"`: func(s *classic.State) { s.ProtocolType = "connect" },
+		"puts its own data": func(s *classic.State) {
+			s.Members[0].Assignment = (&kmsg.ConsumerMemberAssignment{UserData: []byte("x")}).AppendTo(nil)
+		},
+		"assignment of member":   func(s *classic.State) { s.Members[0].Assignment = []byte{1} },
+		"subscription of member": func(s *classic.State) { s.Members[0].Protocols[0].Metadata = []byte{1} },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			f := newMixedFixture(t)
+			s := generationOf(5, classicMemberOf("a", []int32{0}))
+			change(s)
+			f.store(s)
+			_, err := f.tryHeartbeat(ConsumerHeartbeat{MemberID: "k", Names: []string{"t"}})
+			require.ErrorIs(t, err, ErrClassic)
+			require.ErrorContains(t, err, cause)
+			require.NoError(t, f.beat("a", 5))
+		})
+	}
+}
+
+func TestMixedGroupRejectsIncompatibleClassicMembers(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	f.joinConsumer("k")
+	metadata := rangeProtocol()[0].Metadata
+	for _, c := range []struct {
+		protocolType string
+		protocol     classic.Protocol
+		want         error
+	}{
+		{"connect", classic.Protocol{Name: "range", Metadata: metadata}, classic.ErrInconsistentProtocol},
+		{"consumer", classic.Protocol{Name: "sticky", Metadata: metadata}, classic.ErrInconsistentProtocol},
+		{"consumer", classic.Protocol{Name: "range", Metadata: []byte{1}}, classic.ErrInconsistentProtocol},
+		{"consumer", classic.Protocol{Name: "range", Metadata: append(metadata, make([]byte, maxClassicBytes)...)}, errClassicTooLarge},
+	} {
+		_, err := f.JoinClassic(t.Context(), &classic.Join{Group: "g", ProtocolType: c.protocolType, Protocols: []classic.Protocol{c.protocol}})
+		require.ErrorIs(t, err, c.want)
+	}
+}
+
+func TestProtocolsDoNotMixBelowTheirFeatureLevel(t *testing.T) {
+	const cause = "a running group can change its protocol from feature level 19, but the cluster is at level 18"
+	start := func() *mixedFixture {
+		f := newKafkaFixture(t, fsm.FeatureLevelMixedGroups-1)
+		return &mixedFixture{f, f.createTopic("t", 4)}
+	}
+	f := start()
+	f.startPair()
+	_, err := f.tryHeartbeat(ConsumerHeartbeat{MemberID: "k", Names: []string{"t"}})
+	require.ErrorIs(t, err, ErrClassic)
+	require.Contains(t, f.output.String(), cause)
+
+	f = start()
+	f.joinConsumer("k")
+	_, err = f.tryJoin("", "")
+	require.ErrorIs(t, err, classic.ErrInconsistentProtocol)
+	require.Contains(t, f.output.String(), cause)
+}
