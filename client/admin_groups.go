@@ -78,8 +78,8 @@ type GroupMember struct {
 	Assigned, Revoking []TopicPartition
 	// Away is true for a static member that has left temporarily. It keeps its partitions until its session expires.
 	Away bool
-	// Protocol is "classic" or "consumer" for the two protocols of Kafka clients, and "grpc" for other members. It is empty
-	// if the node is too old to report it.
+	// Protocol is "classic" or "consumer" for the two protocols of Kafka clients, and "grpc" for other members. It is
+	// empty if the node is too old to report it.
 	Protocol string
 }
 

@@ -13,8 +13,8 @@ import (
 // This file serves the requests of the classic protocol. Package classic handles them unless the group also has members
 // of the consumer protocol. In such a mixed group, no member computes an assignment and no request waits:
 //
-//   - JoinGroup is the member's heartbeat in the consumer protocol. Its subscription lists the owned partitions, and the
-//     generation in its response is the member's epoch.
+//   - JoinGroup is the member's heartbeat in the consumer protocol. Its subscription lists the owned partitions, and
+//     the generation in its response is the member's epoch.
 //   - SyncGroup returns the partitions that the JoinGroup has assigned.
 //   - Heartbeat extends the session, and tells the member to rejoin if its assignment should change.
 
@@ -104,7 +104,8 @@ func (c *Coordinator) joinMixed(ctx context.Context, j *classic.Join) (res class
 			sess.revokingSince = time.Time{} // the member has done what its rebalance timeout was running for
 		}
 	})
-	return classic.JoinResult{MemberID: key.member, Generation: result.Epoch, ProtocolType: classic.ConsumerType, Protocol: j.Protocols[0].Name}, nil
+	res = classic.JoinResult{MemberID: key.member, Generation: result.Epoch, ProtocolType: classic.ConsumerType, Protocol: j.Protocols[0].Name}
+	return res, nil
 }
 
 // checkMixedJoin returns the subscription of a classic member, if the coordinator can assign its partitions.
@@ -172,7 +173,9 @@ func (c *Coordinator) withMixedMember(name string, by classic.MemberRef, f func(
 
 // SyncClassic returns a classic member's assignment. In a classic group, it waits until the group leader has sent the
 // assignments.
-func (c *Coordinator) SyncClassic(ctx context.Context, name string, by classic.MemberRef, assignments map[string][]byte) (res classic.SyncResult, err error) {
+func (c *Coordinator) SyncClassic(
+	ctx context.Context, name string, by classic.MemberRef, assignments map[string][]byte,
+) (res classic.SyncResult, err error) {
 	inClassic := func() (err error) { res, err = c.classic.Sync(ctx, name, by, assignments); return err }
 	err = c.byProtocol(name, inClassic, func() error {
 		return c.withMixedMember(name, by, func(g *Group, m *member) error {

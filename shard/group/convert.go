@@ -10,14 +10,15 @@ import (
 // A group changes its protocol while it runs, as described in KIP-848. This file has the changes to the replicated
 // state, and convert_coordinator.go prepares them.
 //
-// When the first member of the consumer protocol joins a classic group, one log entry moves the classic members into the
-// Group and adds the new member. From then on the coordinator assigns the partitions. The classic members keep their
-// protocol, which classic_members.go translates. When only classic members remain, the entry that caused this also hands
-// them back to package classic.
+// When the first member of the consumer protocol joins a classic group, one log entry moves the classic members into
+// the Group and adds the new member. From then on the coordinator assigns the partitions. The classic members keep
+// their protocol, which classic_members.go translates. When only classic members remain, the entry that caused this
+// also hands them back to package classic.
 //
 // The invariant is that a partition has at most one owner. Both conversions keep it by recording every partition that a
 // member may still consume: those in its last assignment, and those that it reported as owned when it last joined.
-// Apache Kafka records only the former, so it can give a partition away while a cooperative member is still revoking it.
+// Apache Kafka records only the former, so it can give a partition away while a cooperative member is still revoking
+// it.
 
 // maxClassicBytes limits the total size of the protocols of a Group's classic members. It is several times the limit of
 // a classic group, which stores only one protocol for each member.

@@ -78,8 +78,8 @@ func (c *Coordinator) lockConversions(ctx context.Context) (unlock func(), err e
 	}
 }
 
-// prepareConversion returns the conversion of a classic group, and adds the topics of its members to h. It returns nil if
-// the group no longer has classic members.
+// prepareConversion returns the conversion of a classic group, and adds the topics of its members to h. It returns nil
+// if the group no longer has classic members.
 //
 // The classic coordinator continues to serve the group until the conversion is applied, because the outcome of the
 // entry may remain unknown. That is safe: it can move a partition only by storing a generation, and of that entry and
@@ -159,9 +159,9 @@ func classicSpec(m *classic.Member) Spec {
 	}
 }
 
-// followConversions makes the classic coordinator drop the groups that have left its protocol, and start the sessions of
-// those that have returned. The periodic check also calls it, because a conversion may be applied after its request has
-// timed out.
+// followConversions makes the classic coordinator drop the groups that have left its protocol, and start the sessions
+// of those that have returned. The periodic check also calls it, because a conversion may be applied after its request
+// has timed out.
 func (c *Coordinator) followConversions() {
 	var n uint64
 	c.log.Read(func(r *Registry) { n = r.conversions })

@@ -113,8 +113,8 @@ type coverage struct {
 }
 
 // resumeAdopted prepares a group that was just loaded, if it is the result of Adopt. It starts a rebalance unless every
-// member had reached the last epoch, which is the case when a static member has replaced the last member of the consumer
-// protocol.
+// member had reached the last epoch, which is the case when a static member has replaced the last member of the
+// consumer protocol.
 func (g *liveGroup) resumeAdopted(now time.Time) {
 	if !g.isAdopted() {
 		return
