@@ -304,6 +304,9 @@ type NodeReport struct {
 	// Busy describes what the node's own work saturates, such as its network link. It is empty if the node is not busy.
 	// BusiestTopic is the topic with the most traffic on a busy node, if the caller may describe it.
 	Busy, BusiestTopic string
+	// HeaviestClient and HeaviestClientUser identify the client with the most traffic on a busy node. The client chooses
+	// its name, which may contain control characters.
+	HeaviestClient, HeaviestClientUser string
 	// ConnectionError names the limit at which the node rejects new client connections. It is empty while the node
 	// accepts them.
 	ConnectionError string
@@ -327,6 +330,7 @@ func reportOf(r *streamhousev1.NodeReport) NodeReport {
 		Version: r.GetVersion(), RefusalMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
 		Busy: r.GetBusy(), BusiestTopic: r.GetBusiestTopic(),
+		HeaviestClient: r.GetHeaviestClient(), HeaviestClientUser: r.GetHeaviestClientUser(),
 		DiskTotalBytes: r.GetDiskTotalBytes(), DiskFreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes(), LogOutputBlocked: r.GetLogOutputBlocked(),
 		ConnectionError: r.GetConnectionError(), ReplicaError: r.GetReplicaError(),
 	}

@@ -19,8 +19,8 @@ type Events struct {
 type Event struct {
 	// Time is the clock of the node that saw the event first.
 	Time time.Time
-	// Kind is "change", "election", "mirror", "node", "queue", "rebalance", "repair", "scaling", "storage", "transaction"
-	// or "trim", and later versions may add kinds. Severity is "info", "warning" or "error".
+	// Kind is "change", "client", "election", "mirror", "node", "queue", "rebalance", "repair", "scaling", "storage",
+	// "transaction" or "trim", and later versions may add kinds. Severity is "info", "warning" or "error".
 	Kind, Severity string
 	// Message describes the event. Its wording may change between versions.
 	Message string

@@ -93,6 +93,8 @@ type nodeJSON struct {
 	LogOutputBlocked bool   `json:"log_output_blocked"`
 	Busy             string `json:"busy"`
 	BusiestTopic     string `json:"busiest_topic"`
+	HeaviestClient   string `json:"heaviest_client"`
+	HeaviestUser     string `json:"heaviest_client_user"`
 	ConnectionError  string `json:"connection_error"`
 	ReplicaError     string `json:"replica_error"`
 }
@@ -149,6 +151,7 @@ func newStatusJSON(c client.Cluster, r health.Report, moves []client.Move) statu
 			ObjectStore: n.Report.ObjectStore, ObjectStoreError: n.Report.ObjectStoreError, CertificateError: n.Report.CertificateError,
 			DiskTotalBytes: n.Report.DiskTotalBytes, DiskFreeBytes: n.Report.DiskFreeBytes, LogBytes: n.Report.LogBytes,
 			Busy: n.Report.Busy, BusiestTopic: n.Report.BusiestTopic,
+			HeaviestClient: n.Report.HeaviestClient, HeaviestUser: n.Report.HeaviestClientUser,
 			Cordoned: n.Cordoned, Fitness: fitness, LogOutputBlocked: n.Report.LogOutputBlocked,
 			ConnectionError: n.Report.ConnectionError, ReplicaError: n.Report.ReplicaError,
 		})

@@ -57,6 +57,12 @@ func addBusyNodes(head *output.Rows, c client.Cluster) {
 		if n.Report.BusiestTopic != "" {
 			text += "; its busiest topic is " + n.Report.BusiestTopic
 		}
+		if n.Report.HeaviestClient != "" {
+			text += "; its heaviest client is " + n.Report.HeaviestClient
+		}
+		if n.Report.HeaviestClientUser != "" {
+			text += " of user " + n.Report.HeaviestClientUser
+		}
 		head.Add("Busy", text)
 	}
 }

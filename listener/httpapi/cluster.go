@@ -60,6 +60,8 @@ type Node struct {
 	LogOutputBlocked bool              `json:"log_output_blocked,omitzero" doc:"True if the node reports that it cannot write its log output or its audit file."`
 	Busy             string            `json:"busy,omitzero" doc:"A human-readable description of what the node's own work saturates. A busy node is healthy."`
 	BusiestTopic     string            `json:"busiest_topic,omitzero" doc:"The topic with the most traffic on a busy node, if the caller may describe it."`
+	HeaviestClient   string            `json:"heaviest_client,omitzero" doc:"The name of the client with the most traffic on a busy node."`
+	HeaviestUser     string            `json:"heaviest_client_user,omitzero" doc:"The user of that client."`
 }
 
 // Fitness is a node's assessment of whether it should lead Raft groups.
@@ -187,6 +189,7 @@ func (s *Server) newNodes(ctx context.Context, h *admin.ClusterHealth) []Node {
 		if r := n.Report; r != nil {
 			nodes[i].Responsive, nodes[i].Version = true, r.Version
 			nodes[i].Busy, nodes[i].BusiestTopic = r.Busy, s.admin.BusiestTopic(ctx, n)
+			nodes[i].HeaviestClient, nodes[i].HeaviestUser = r.GetHeaviestClient(), r.GetHeaviestClientUser()
 			if r.DiskTotalBytes > 0 {
 				nodes[i].Disk = &Disk{TotalBytes: r.DiskTotalBytes, FreeBytes: r.DiskFreeBytes, LogBytes: r.LogBytes}
 			}

@@ -15,7 +15,7 @@ type EventList struct {
 // Event is something that happened in the cluster.
 type Event struct {
 	TimeMs   int64    `json:"time_ms" doc:"The clock of the node that saw the event first."`
-	Kind     string   `json:"kind" enum:"election,node,rebalance,repair,scaling,storage,transaction,mirror,queue,change,trim" doc:"The category of the event. Later versions may add kinds."`
+	Kind     string   `json:"kind" enum:"election,node,rebalance,repair,scaling,storage,transaction,mirror,queue,change,trim,client" doc:"The category of the event. Later versions may add kinds."`
 	Severity string   `json:"severity" enum:"info,warning,error" doc:"Whether the event needs attention."`
 	Message  string   `json:"message" example:"Node n3 announced a graceful shutdown." doc:"A description in full sentences. Its wording may change between versions."`
 	Node     string   `json:"node,omitzero" example:"n3" doc:"The node that the event is about."`
