@@ -22,6 +22,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -48,6 +49,8 @@ type Peer struct {
 
 	Node   string
 	Shards map[uint32]*Replica
+	// Clients holds the rows that the node lists. Nothing counts in it by itself.
+	Clients *clients.Table
 	// Reaches holds the nodes to which this one can relay a query. It is empty at first.
 	Reaches Peers
 	Down    bool
@@ -77,7 +80,7 @@ type Peer struct {
 
 // NewPeer returns a node without replicas.
 func NewPeer(node string) *Peer {
-	p := &Peer{Node: node, Shards: make(map[uint32]*Replica), Reaches: make(Peers)}
+	p := &Peer{Node: node, Shards: make(map[uint32]*Replica), Reaches: make(Peers), Clients: clients.New(clients.Config{})}
 	s, err := routing.NewServer(p.ServerConfig())
 	if err != nil {
 		panic(err) // unreachable: the config is complete
@@ -89,7 +92,9 @@ func NewPeer(node string) *Peer {
 
 // ServerConfig returns the configuration of the node's NodeService.
 func (p *Peer) ServerConfig() routing.ServerConfig {
-	return routing.ServerConfig{Replicas: p, Groups: groups{p}, Metadata: noMetadata{}, Joiner: noMetadata{}, Digests: noMetadata{}, Peers: p.Reaches}
+	return routing.ServerConfig{
+		Replicas: p, Groups: groups{p}, Metadata: noMetadata{}, Joiner: noMetadata{}, Digests: noMetadata{}, Peers: p.Reaches, Clients: p.Clients,
+	}
 }
 
 // RegisterService implements grpc.ServiceRegistrar.

@@ -49,3 +49,14 @@ func TestDeadlineOfTheCallerOnlyCancelsTheStoreCheck(t *testing.T) {
 		require.Equal(t, context.DeadlineExceeded.Error(), r.Report(t.Context()).ObjectStoreError)
 	})
 }
+
+func TestOnlyABusyNodeReportsItsHeaviestClient(t *testing.T) {
+	for busy, want := range map[string]string{"": "/", "its CPUs are saturated": "batch/export"} {
+		r := Reporter{
+			CheckWritable: func() error { return nil }, CheckStore: func(context.Context) error { return nil },
+			Busy: func() (string, string) { return busy, "" }, HeaviestClient: func() (string, string) { return "export", "batch" },
+		}
+		got := r.Report(t.Context()).Proto()
+		require.Equal(t, want, got.GetHeaviestClientUser()+"/"+got.GetHeaviestClient())
+	}
+}

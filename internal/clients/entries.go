@@ -113,19 +113,21 @@ func searchGroup(entries []groupEntry, name string) (int, bool) {
 	return slices.BinarySearchFunc(entries, name, func(e groupEntry, name string) int { return strings.Compare(e.name, name) })
 }
 
-func (r *Row) useGroupLocked(name string) {
+// useGroupLocked returns the row's copy of the name, or "" if the group has no entry.
+func (r *Row) useGroupLocked(name string) string {
 	i, found := searchGroup(r.groups, name)
 	if !found {
 		if !isListable(name) {
-			return
+			return ""
 		}
 		if len(r.groups) == maxGroupsPerRow || !r.table.groups.take(groupCost(name)) {
 			r.table.noteOverflow()
-			return
+			return ""
 		}
 		r.groups = insert(r.groups, i, groupEntry{name: strings.Clone(name)})
 	}
 	r.table.clock.stamp(&r.groups[i].lastMs)
+	return r.groups[i].name
 }
 
 // insert is slices.Insert with an eighth of spare capacity. Doubling would exceed the table's memory limit.
@@ -157,6 +159,9 @@ func (r *Row) removeGroupsLocked(del func(groupEntry) bool) {
 			return false
 		}
 		r.table.groups.used.Add(-groupCost(e.name))
+		if f := r.lastFailure; f != nil && f.group == e.name {
+			f.group = ""
+		}
 		return true
 	})
 }

@@ -24,7 +24,7 @@ func (t *Table) List(filter *streamhousev1.ListClientsRequest) *nodev1.ListClien
 	for _, r := range rows {
 		r.mu.Lock()
 		current := r.connections > 0 || r.seenWithinLocked(now, period)
-		if r.key.Name == Other && r != t.other && current || r == t.other && r.connections > 0 {
+		if r.key.Name == Other && current {
 			res.Overflowed = true // A connection keeps its row, so it overflows for longer than Resolve notices.
 		}
 		if !r.evicted && r.lastSeenMs > 0 &&

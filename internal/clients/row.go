@@ -64,9 +64,10 @@ type Failure struct {
 }
 
 type failure struct {
-	reason, remedy, topic, group string
-	timeMs                       int64
-	fault                        bool
+	reason, remedy, topic string
+	group                 string // shares the memory of the row's entry, and goes with it
+	timeMs                int64
+	fault                 bool
 }
 
 // lock locks and returns the row that counts for r, and marks it as active.
@@ -206,7 +207,7 @@ func (r *Row) CountFailure(f Failure) {
 		r.totals[faults]++
 	}
 	r.useTopicLocked(f.Topic, failed, 0)
-	r.useGroupLocked(f.Group)
+	group := r.useGroupLocked(f.Group)
 	if r.lastFailure == nil {
 		r.lastFailure = new(failure)
 	}
@@ -214,10 +215,9 @@ func (r *Row) CountFailure(f Failure) {
 	if last.fault && !f.Fault && now-last.timeMs < rateWindow.Milliseconds() {
 		return // A redirect must not hide the mistake that a finding is about.
 	}
-	last.timeMs, last.fault, last.remedy = now, f.Fault, remedy
+	last.timeMs, last.fault, last.remedy, last.group = now, f.Fault, remedy, group
 	keepName(&last.reason, f.Reason)
 	keepName(&last.topic, f.Topic)
-	keepName(&last.group, f.Group)
 }
 
 // keepName sets *kept to a copy of name, or to "" if the name cannot be listed.
