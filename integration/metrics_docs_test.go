@@ -42,7 +42,9 @@ func readMetricDocs(t *testing.T, root string) map[string]string {
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
 	docs := readMetricDocs(t, "..")
-	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"upload-interval": "300ms", "http-api": "true", "metrics-lag-series": "1"})})
+	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{
+		"upload-interval": "300ms", "http-api": "true", "metrics-lag-series": "1", "metrics-clients": ".*",
+	})})
 	c.CreateTopic("orders", 2, nil)
 	c.CreateTopic("prices", 1, map[string]string{"cleanup.policy": "compact"})
 	_, err := produce(callContext(t), c.Nodes[0], "orders", 0, "x", streamhousev1.Acks_ACKS_DURABLE)
