@@ -104,6 +104,7 @@ func (t *Table) evaluateLocked(active map[identity]*activity, now time.Time) {
 			delete(t.conditions, who)
 		}
 	}
+	t.conditions = rebuilt(t.conditions)
 }
 
 func (i identity) compare(other identity) int {

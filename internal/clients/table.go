@@ -2,6 +2,7 @@ package clients
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -35,6 +36,8 @@ type Table struct {
 	clients pool
 	logins  pool
 	origins map[origin]*pool // the rows of clients, except those named Other
+	// removals counts the rows that were removed since the maps were last rebuilt.
+	removals int
 
 	sampleMu    sync.Mutex
 	sampleTimes sampleTimes
@@ -187,8 +190,14 @@ func (t *Table) removeLocked(r *Row, idleMs int64) bool {
 			t.origins[origin{p.rows[0].key.User, p.rows[0].key.Host}] = p
 		}
 	}
+	if t.removals++; t.removals == maxRows {
+		t.rows, t.origins, t.removals = rebuilt(t.rows), rebuilt(t.origins), 0
+	}
 	return true
 }
+
+// rebuilt returns a compact copy of m. A map whose keys keep changing grows although its length does not.
+func rebuilt[K comparable, V any](m map[K]V) map[K]V { return maps.Collect(maps.All(m)) }
 
 // inherit adds the totals of an evicted row, which no longer change. They count neither as recent nor again in the
 // metrics.
