@@ -143,7 +143,10 @@ func (a *app) clientsTable(clients []client.ClientInfo, filter client.ClientFilt
 		t := topicUse(c, filter.Topic)
 		rows.Add(c.Name, c.User, c.HostCount, c.Connections, usedBytes(t.WrittenBytes, t.LastWrite), agoText(t.LastWrite, now),
 			usedBytes(t.ReadBytes, t.LastRead), agoText(t.LastRead, now), findings)
-		failsOnTopic = failsOnTopic || c.LastError != nil && c.LastError.Topic == filter.Topic
+		// An old error is noise, unless it is the only reason why the client is listed.
+		if e := c.LastError; e != nil && e.Topic == filter.Topic {
+			failsOnTopic = failsOnTopic || now.Sub(e.Time) < time.Minute || t.LastWrite.IsZero() && t.LastRead.IsZero()
+		}
 	}
 	addRate := func(title string, rate func(client.ClientRates) float64) {
 		if !slices.Contains(rows.Titles, title) {

@@ -92,6 +92,14 @@ func TestClientOutput(t *testing.T) {
 	})
 }
 
+func TestClientsOfATopicShowOnlyErrorsThatMatter(t *testing.T) {
+	s := newShell(t)
+	for topics, shown := range map[string]bool{`topics {name: "t" last_read_ms: 2}`: false, `topics {name: "t"}`: true} {
+		s.serveClients(`clients {name: "a" last_error {time_ms: 1 reason: "NO_LEADER" topic: "t"} ` + topics + `}`)
+		require.Equal(t, shown, strings.Contains(s.line("client list --topic t").stdout, "NO_LEADER on topic t"), topics)
+	}
+}
+
 func TestClientFlagsReachTheRequest(t *testing.T) {
 	s := newShell(t, "t")
 	last := s.serveClients(exampleClients)
