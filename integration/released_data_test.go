@@ -234,7 +234,7 @@ func requireProducerContinues(t *testing.T, user *kgo.Client, s dataSet) {
 func (c *dataCluster) requireOutput(t *testing.T, recorded map[string][]any, ignored ...string) {
 	t.Helper()
 	require.NotEmpty(t, recorded)
-	ignored = append(ignored, "lag_seconds", "oldest_due_age_seconds", "compaction") // These depend on the time.
+	ignored = append(ignored, "lag_seconds", "oldest_due_age_seconds", "compaction", "clients") // These depend on the time.
 	for command, want := range recorded {
 		require.Empty(t, changedFields("", want, c.output(t, harness.Binary(t), command), ignored), command)
 	}

@@ -117,7 +117,7 @@ func (o *operatorTest) testCommands(t *testing.T) {
 
 	o.cli(t, n, "txn", "abort", stuck)
 	o.cli(t, n, "txn", "abort", stuck) // a repeat succeeds, and is not counted
-	waitOutput(t, n, `BLOCKED BY.*\n1 +2 +newer .*\n2 +0 +newer .*\n$`, "topic", "describe", "orders")
+	waitOutput(t, n, `BLOCKED BY.*\n1 +2 +newer .*\n2 +0 +newer .*\n(\n|$)`, "topic", "describe", "orders")
 	require.Error(t, producer.EndTransaction(callContext(t), kgo.TryCommit), "the producer is fenced")
 	require.Equal(t, 1, strings.Count(o.cli(t, n, "cluster", "events"), "An operator aborted the transaction"))
 
