@@ -169,7 +169,7 @@ func TestIncompleteListOfClientsIsNotEmpty(t *testing.T) {
 		"only 1 of the topic's 9 clients are shown; see streamhouse client list --topic orders")
 }
 
-// hostileClient has a name that would clear a terminal and start a line of its own, in every field that a client chooses.
+// hostileClient has text that would clear a terminal and start a line, in every field that a client chooses.
 var hostileClient = strings.ReplaceAll(`clients {
 	name: NAME user: NAME software: NAME groups: NAME topics {name: "t" last_write_ms: 1 last_read_ms: 1}
 	last_error {reason: "PERMISSION_DENIED" topic: NAME group: NAME}

@@ -54,7 +54,7 @@ type topicUser struct {
 	last  time.Time
 }
 
-// topicUsers returns the clients that have written a topic and those that have read it, each with the most recent first.
+// topicUsers returns the writers and the readers of a topic, each with the most recent first.
 func topicUsers(clients []client.ClientInfo, topic string) (writers, readers []topicUser) {
 	for _, c := range clients {
 		t := topicUse(c, topic)

@@ -13,7 +13,7 @@ import (
 func TestListClients(t *testing.T) {
 	table := clients.New(clients.Config{})
 	f := newFixture(t, func(c *backendConfig) { c.Auth = auth.New(auth.Config{Metadata: c.Metadata.(auth.Metadata), Clients: table}) })
-	f.Peers["n2"].OldRelease, f.Peers["n3"].Down = true, true
+	f.Peers["n3"].Down = true
 	writer := table.Resolve(clients.Key{User: "shop", Name: "writer-1", Host: "10.0.0.1", Protocol: clients.Kafka, Software: "java 4"})
 	writer.CountWrite("t", 900, 3, 2)
 	reader := table.Resolve(clients.Key{User: "shop", Name: "reader", Host: "10.0.0.2", Protocol: clients.GRPC})
@@ -31,7 +31,7 @@ func TestListClients(t *testing.T) {
 			names = append(names, c.Name)
 		}
 		require.Equal(t, want, names, query)
-		require.Equal(t, [][]string{{"n2", "n3"}, {"n1"}, {}}, [][]string{list.MissingNodes, list.RestartedNodes, list.OverflowedNodes})
+		require.Equal(t, [][]string{{"n3"}, {"n1", "n2"}, {}}, [][]string{list.MissingNodes, list.RestartedNodes, list.OverflowedNodes})
 	}
 
 	list := call[ClientList](f, http.MethodGet, "/clients?user=shop", "").Clients
