@@ -139,6 +139,7 @@ var healthySeries = []struct {
 	{"streamhouse_log_lines_dropped_total", "", constant(0)},
 	{"streamhouse_connection_limit_reached", `limit="open_files"`, constant(0)},
 	{"streamhouse_connections_refused_total", "", constant(0)},
+	{"streamhouse_client_findings", `finding="failing"`, constant(0)},
 	{"streamhouse_link_fault", `kind="connect",peer="n1"`, constant(0)},
 	{"streamhouse_metadata_leader", "", leaderGauge},
 	{"streamhouse_shards", "", constant(1)},

@@ -133,6 +133,20 @@ groups:
           description: "The p99 produce latency is {{ $value | humanizeDuration }} and has been above 1.024s for 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ProduceLatencyHigh.md
 
+  - name: streamhouse-clients
+    rules:
+      # A finding has already lasted for 3 minutes, so the alert needs no "for". A node that restarts forgets its
+      # findings, and the range bridges the time until it has made them again. Several nodes report the same client, so
+      # a sum would be too high.
+      - alert: ClientMisbehaving
+        expr: max by (job, finding) (max_over_time(streamhouse_client_findings[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A client has the finding {{ $labels.finding }}"
+          description: "At least {{ $value | humanize }} of the clients have made this mistake for 3 minutes. The command streamhouse client list names them."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ClientMisbehaving.md
+
   - name: streamhouse-cluster
     rules:
       # Service discovery removes the target of a pod that has no address, so its "up" series disappears. The second
