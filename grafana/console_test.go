@@ -36,8 +36,10 @@ func consoleDashboards() map[string]grafana.Dashboard {
 	all := make(map[string]grafana.Dashboard)
 	for _, d := range flatDashboards() {
 		if name := strings.TrimPrefix(d.UID, "streamhouse-"); name != "internals" {
-			// The console shows the health and the mirrors on its overview page instead of in charts.
-			d.Panels = slices.DeleteFunc(d.Panels, isHealthPanel)
+			// The console shows the health, the mirrors and the clients on its pages instead of in charts.
+			d.Panels = slices.DeleteFunc(d.Panels, func(p grafana.Panel) bool {
+				return isHealthPanel(p) || strings.Contains(p.Targets[0].Expr, "streamhouse_client")
+			})
 			if name == "overview" {
 				d.Panels[0].Targets = d.Panels[0].Targets[:1]
 			}

@@ -56,6 +56,12 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 		{"Partition leaders per node", "streamhouse_partitions_led"},
 		{"Error rates", "streamhouse_producer_errors_total streamhouse_consumer_errors_total streamhouse_s3_errors_total"},
 		{"Average batch size", "streamhouse_producer_batch_size_sum streamhouse_producer_batch_size_count"},
+		{"Client findings", "streamhouse_client_findings"},
+		{"Active clients", "streamhouse_clients"},
+		{"Top clients by bytes written", "streamhouse_client_written_bytes_total"},
+		{"Top clients by bytes read", "streamhouse_client_read_bytes_total"},
+		{"Top clients by requests", "streamhouse_client_requests_total"},
+		{"Top clients by errors", "streamhouse_client_errors_total"},
 	},
 	"streamhouse-producer": {
 		{"Throughput by topic", "streamhouse_producer_records_total"},

@@ -34,7 +34,7 @@ func TestLive(t *testing.T) {
 	c := harness.NewCluster(t, harness.Options{Flags: map[string]string{
 		"shards": "3", "upload-interval": "300ms", "checkpoint-bytes": "1KiB", "log-retain-bytes": "0", "tail-bytes": "0",
 		"cache-bytes": "32MiB", "disk-min-free": "0",
-		"http-api": "true",
+		"http-api": "true", "metrics-clients": ".*",
 		// Long timeouts keep the leaders stable on a busy machine, so that every node leads a shard and its counters
 		// keep increasing.
 		"raft-heartbeat-timeout": "5s", "raft-election-timeout": "5s", "raft-lease-timeout": "2s",
@@ -186,6 +186,7 @@ func (l *liveTest) queryNow(ctx context.Context, expr string) (model.Vector, err
 var quietPanels = []string{
 	"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics", "Delayed transactions",
 	"Schemas: wait for the backup", "Entries in memory", "Segments in pages", "Size of the pages", "Audit progress", "Scrubber progress",
+	"Client findings",
 }
 
 // allPanelsNonZero checks that each query of the required panels has been above 0 at some point.
@@ -416,7 +417,10 @@ func ruleExprs(t *testing.T, r rule) []string {
 // idleValues lists the expected values of the required panels in an idle cluster. It omits the panels whose values are
 // not predictable.
 var idleValues = map[string]map[string]float64{
-	"streamhouse-overview": {"Producer throughput": 0, "Consumer throughput": 0, "Producer latency": 0, "Error rates": 0, "Average batch size": 0},
+	"streamhouse-overview": {
+		"Producer throughput": 0, "Consumer throughput": 0, "Producer latency": 0, "Error rates": 0, "Average batch size": 0,
+		"Top clients by bytes written": 0, "Top clients by bytes read": 0, "Top clients by errors": 0,
+	},
 	"streamhouse-producer": {
 		"Throughput by topic": 0, "Bytes by topic": 0, "Latency percentiles": 0, "Batch sizes": 0, "Error rates": 0,
 		"Transactions": 0, "Commit latency": 0, "Open transactions": 0, "Delayed transactions": 0,

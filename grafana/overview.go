@@ -26,9 +26,10 @@ func overview() Dashboard {
 				query{rate("", "streamhouse_kafka_leaderless_responses_total"+nodeSelector), "Kafka metadata"})),
 		c.panel(graph, "average-batch-size", style{steps: activitySteps()},
 			query{average("", "streamhouse_producer_batch_size", topicSelector), "records per batch"}),
+		row("Clients", clientPanels()...),
 	}
 	return dashboard(string(c), "Overview",
-		"Whether the cluster is healthy and which node is not, followed by throughput, latency, lag and errors.",
+		"Whether the cluster is healthy and which node is not, followed by throughput, latency, lag, errors and clients.",
 		[]Variable{topicVariable(), groupVariable(), nodeVariable()},
 		append(diagnosisPanels(), traffic...)...)
 }

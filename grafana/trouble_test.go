@@ -209,3 +209,29 @@ func TestLagPanelShowsTheHighestSeries(t *testing.T) {
 	}
 	requirePanels(t, series.String(), map[string]samples{"Lag by partition": want})
 }
+
+func TestTopClientsNameTheirSetting(t *testing.T) {
+	const off = `
+		ready{node="a"} 1
+		ready{node="b"} 1`
+	hint := samples{`client="Unknown",user="needs --metrics-clients"`: -1}
+	requirePanels(t, off, map[string]samples{
+		"Top clients by bytes written": hint, "Top clients by bytes read": hint, "Top clients by requests": hint, "Top clients by errors": hint,
+	})
+	requirePanels(t, off+`
+		client_requests_total{node="a",user="shop",client="checkout"} 0+3
+		client_requests_total{node="b",user="shop",client="checkout"} 0+4
+		client_errors_total{node="a",user="shop",client="checkout"} 0`,
+		map[string]samples{
+			"Top clients by requests": {`client="checkout",user="shop"`: 7}, "Top clients by errors": {`client="checkout",user="shop"`: 0},
+		})
+	requirePanels(t, `up{node="a"} 0`, map[string]samples{"Top clients by errors": nil}) // An outage is not blamed on the setting.
+}
+
+func TestFindingOnSeveralNodesCountsOnce(t *testing.T) {
+	requirePanels(t, `
+		client_findings{node="a",finding="failing"} 1
+		client_findings{node="b",finding="failing"} 1
+		client_findings{node="a",finding="throttled"} 0`,
+		map[string]samples{"Client findings": {`finding="failing"`: 1, `finding="throttled"`: 0}})
+}
