@@ -10,6 +10,8 @@ import { UnreachableBanner } from "./components/unreachable";
 import { AccessPage } from "./pages/access/page";
 import { BalancePage } from "./pages/balance/page";
 import { ChartsPage } from "./pages/charts";
+import { ClientPage } from "./pages/clients/client";
+import { ClientsPage } from "./pages/clients/list";
 import { GroupPage } from "./pages/groups/group";
 import { GroupsPage } from "./pages/groups/list";
 import { LoginPage } from "./pages/login";
@@ -128,6 +130,12 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
       const id = query.get("id") ?? "";
       return name === undefined ? <TransactionsPage query={query} /> : <TransactionPage key={id} id={id} />;
     }
+    case "clients":
+      return name === undefined ? (
+        <ClientsPage query={query} />
+      ) : (
+        <ClientPage name={query.get("name") ?? ""} user={query.get("user") ?? ""} />
+      );
     case "mirrors":
       return name === undefined ? <MirrorsPage /> : <MirrorPage key={name} name={name} query={query} />;
     case "balance":

@@ -209,7 +209,14 @@ test("a restricted viewer gets only the data and the buttons that it may use", a
     expect(url.includes("/") ? rows.slice(0, 1) : rows, url).toEqual([[first]]);
     await expect(actions, url).toHaveCount(0);
   }
-  for (const url of ["groups/billing", "access", "mirrors/old"]) {
+  for (const url of [
+    "groups/billing",
+    "access",
+    "mirrors/old",
+    "clients",
+    "clients/describe?name=console",
+    "topics/orders/clients",
+  ]) {
     await visit(page, url);
     await expect(page.getByRole("main"), url).toContainText("permission");
     await expect(actions, url).toHaveCount(0);

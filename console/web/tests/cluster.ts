@@ -37,6 +37,15 @@ export function produce(topic: string, records: object[]): Promise<void> {
   return api("POST", `/topics/${topic}/records`, { records });
 }
 
+/** produceAs writes one record under a client's name, and returns the HTTP status. */
+export async function produceAs(client: string, topic: string, record: object): Promise<number> {
+  const headers = { "Content-Type": "application/json", "streamhouse-client-id": client };
+  const body = JSON.stringify({ records: [record] });
+  const response = await fetch(`${nodes.n1.url}/api/v1/topics/${topic}/records`, { method: "POST", headers, body });
+  await response.text();
+  return response.status;
+}
+
 export interface Ledger {
   /** The records of each partition of the topic orders, in the order of their offsets. */
   partitions: { key: string; value: string; timestamp_ms: number }[][];

@@ -10,8 +10,12 @@ const prefix = `${root}/api/v1`;
  */
 const timeoutMs = 35_000;
 
+/** The name under which the console appears in the list of clients. */
+export const consoleClientId = "console";
+
 export const api = createClient<paths>({
   baseUrl: prefix,
+  headers: { "streamhouse-client-id": consoleClientId },
   querySerializer: { array: { style: "form", explode: false } },
 });
 

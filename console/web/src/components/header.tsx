@@ -13,6 +13,7 @@ const sections: { path?: string; label: string; needs?: Session["actions"][numbe
   { path: "groups", label: "Groups" },
   { path: "queues", label: "Queues" },
   { path: "transactions", label: "Transactions" },
+  { path: "clients", label: "Clients", needs: "describe_cluster" },
   { path: "mirrors", label: "Mirrors", needs: "describe_cluster" },
   { path: "balance", label: "Balance", needs: "describe_cluster" },
   { path: "charts", label: "Charts", needs: "describe_cluster" },

@@ -1,7 +1,7 @@
 // Strings that clients choose stay text, and do not break the layout.
 import type { Page } from "@playwright/test";
-import { createTopic } from "../cluster";
-import { button, expect, expectFits, field, link, settle, table, test, title, visit } from "../page";
+import { createTopic, workload } from "../cluster";
+import { button, expect, expectFits, field, link, openDialog, settle, stat, table, test, title, visit } from "../page";
 
 const markup = "<img src=x onerror=alert(1)>";
 const escaped = `${markup}\\u202e\\u001b`;
@@ -57,4 +57,24 @@ test("the name and the client id of a Kafka group", async ({ page, ledger }) => 
   await expectHarmless(page, "the group");
   await button(page, "Delete group").click();
   await expectHarmless(page, "the group's dialog");
+});
+
+test("the name of a client", async ({ page }) => {
+  await workload();
+  for (const url of ["clients", "topics/orders/clients"]) {
+    await visit(page, url);
+    await expectHarmless(page, `/ui/${url}`);
+  }
+  await expect(await openDialog(page, "Delete topic")).toContainText(escaped);
+  await expectHarmless(page, "the topic's dialog");
+  await page.keyboard.press("Escape");
+
+  // The node has truncated the name to 128 bytes.
+  await table(page, "Readers").getByRole("link", { name: escaped }).click();
+  await page.reload();
+  await expect(title(page)).toContainText(`${escaped}${"c".repeat(90)}`);
+  await expect(stat(page, "Protocols")).toHaveText("kafka");
+  await expectHarmless(page, "the client");
+  await stat(page, "Groups").getByRole("link").click();
+  await expect(table(page, "Members")).toContainText(escaped);
 });

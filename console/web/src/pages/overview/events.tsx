@@ -1,11 +1,17 @@
 import type { VNode } from "preact";
 import type { Resource } from "../../api/resource";
-import type { EventList } from "../../api/schema";
+import type { Event, EventList } from "../../api/schema";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { Text, Time } from "../../components/text";
 import { list } from "../../format";
 import { href } from "../../router";
+
+/** Kind links to the page about the event's subject. A client may have gone since its event. */
+function Kind({ event: { kind, group } }: { event: Event }): VNode {
+  if (kind === "client") return <a href={href(["clients"], { since: "24h" })}>{kind}</a>;
+  return group ? <a href={href([kind === "queue" ? "queues" : "groups", group])}>{kind}</a> : <>{kind}</>;
+}
 
 export function Events({ resource }: { resource: Resource<EventList> }): VNode {
   return (
@@ -20,12 +26,7 @@ export function Events({ resource }: { resource: Resource<EventList> }): VNode {
                 {events.map((event) => (
                   <li key={`${event.time_ms} ${event.message}`} class={event.severity}>
                     <p class="muted small">
-                      <Time ms={event.time_ms} /> ·{" "}
-                      {event.group ? (
-                        <a href={href([event.kind === "queue" ? "queues" : "groups", event.group])}>{event.kind}</a>
-                      ) : (
-                        event.kind
-                      )}
+                      <Time ms={event.time_ms} /> · <Kind event={event} />
                       {event.severity !== "info" && ` · ${event.severity}`}
                     </p>
                     <p>

@@ -7,6 +7,7 @@ import { Checkbox } from "../../components/form";
 import { duration } from "../../format";
 import { href, navigate } from "../../router";
 import { useCan } from "../../session";
+import { RecentUsers } from "./clients";
 
 export function DeleteTopic({ topic }: { topic: Topic }): VNode {
   const params = { path: { topic: topic.name } };
@@ -39,6 +40,7 @@ function Consequences({ topic }: { topic: Topic }): VNode {
         This deletes the topic, all of its records, and the offsets that groups have committed for it.
         {topic.mirror && " Its mirror will not copy it again."}
       </p>
+      <RecentUsers topic={topic.name} />
       {hasWindow && !skipWindow ? (
         <p class="notice" role="status">
           {isAdmin ? "You" : "An administrator"} can restore it from the deleted topics for{" "}

@@ -9,12 +9,13 @@ import { Pager } from "../../components/table";
 import { Badge } from "../../components/text";
 import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
 import { href } from "../../router";
-import { useRestricted } from "../../session";
+import { useCan, useRestricted } from "../../session";
 import { GroupTable } from "../groups/list";
 import { MirrorLink, readOnlyReason } from "../mirrors/states";
 import { Records } from "../records/browser";
 import { WriteRecord } from "../records/write";
 import { Blockers } from "../transactions/blockers";
+import { TopicClients } from "./clients";
 import { Configs } from "./configs";
 import { DeleteTopic } from "./delete";
 import { TopicBadges } from "./list";
@@ -27,6 +28,7 @@ const tabs = {
   usage: "Usage",
   partitions: "Partitions",
   groups: "Groups",
+  clients: "Clients",
   configs: "Configs",
 };
 
@@ -60,7 +62,11 @@ export function TopicPage({ name, tab, query }: Props): VNode {
 function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; onChange: () => void }): VNode {
   const { topic: t, query, onChange } = props;
   const tab = oneOf(tabs, props.tab, t.actions.includes("read") ? "records" : "usage");
-  const hidden = [!t.actions.includes("read") && "records", !t.actions.includes("describe_configs") && "configs"];
+  const hidden = [
+    !t.actions.includes("read") && "records",
+    !t.actions.includes("describe_configs") && "configs",
+    !useCan("describe_cluster") && "clients",
+  ];
   const cursor = query.get("cursor") ?? undefined;
   return (
     <>
@@ -112,6 +118,7 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
       {tab === "usage" && <Usage topic={t} />}
       {tab === "partitions" && <Partitions topic={t} cursor={cursor} onChange={onChange} />}
       {tab === "groups" && <Groups topic={t.name} cursor={cursor} />}
+      {tab === "clients" && <TopicClients topic={t.name} query={query} />}
       {tab === "configs" && <Configs topic={t} onChange={onChange} />}
     </>
   );

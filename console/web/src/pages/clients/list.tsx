@@ -1,0 +1,136 @@
+import type { VNode } from "preact";
+import type { Client } from "../../api/schema";
+import { oneOf } from "../../components/form";
+import { Card, Page } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { Filter, Table, type Column } from "../../components/table";
+import { Text, Time } from "../../components/text";
+import { approximate, bytesPerSecond, count } from "../../format";
+import { href } from "../../router";
+import { useCan } from "../../session";
+import {
+  clientKey,
+  ClientLink,
+  Finding,
+  FindingBadges,
+  gaps,
+  Gaps,
+  Hosts,
+  Omitted,
+  PeriodLinks,
+  periods,
+  useClients,
+  type ClientQuery,
+} from "./states";
+
+const filters = { name: "Client", user: "User", host: "Host", topic: "Topic", group: "Group" };
+const orders = { findings: 0, name: 0, connections: 0, write: 0, read: 0, requests: 0, errors: 0, producers: 0 };
+
+function rate(title: string, sort: keyof typeof orders, cell: (c: Client) => string): Column<Client> {
+  return { title, sort, cell, kind: "number", secondary: sort !== "requests" && sort !== "errors" };
+}
+
+const columns: Column<Client>[] = [
+  { title: "Client", sort: "name", cell: (c) => <ClientLink client={c} /> },
+  { title: "Findings", sort: "findings", secondary: true, cell: (c) => <FindingBadges client={c} /> },
+  { title: "User", secondary: true, cell: (c) => <Text>{c.user}</Text> },
+  { title: "Hosts", secondary: true, cell: (c) => <Hosts client={c} /> },
+  rate("Connections", "connections", (c) => count(c.connections)),
+  rate("Write", "write", (c) => bytesPerSecond(c.rates.written_bytes)),
+  rate("Read", "read", (c) => bytesPerSecond(c.rates.read_bytes)),
+  rate("Requests/s", "requests", (c) => approximate(c.rates.requests)),
+  rate("Errors/s", "errors", (c) => approximate(c.rates.errors)),
+  rate("Producers/s", "producers", (c) => approximate(c.rates.new_producers)),
+];
+
+const lastActive: Column<Client> = {
+  title: "Last active",
+  kind: "number",
+  secondary: true,
+  cell: (c) => <Time ms={c.last_seen_ms} />,
+};
+
+export function ClientsPage({ query }: { query: URLSearchParams }): VNode {
+  return <Page title="Clients">{useCan("describe_cluster") ? <Clients query={query} /> : <NoPermission />}</Page>;
+}
+
+export function NoPermission(): VNode {
+  return (
+    <Empty title="You do not have permission to see the clients">
+      <p>
+        They are shown to users who have the <code>describe</code> permission on the cluster.
+      </p>
+    </Empty>
+  );
+}
+
+function Clients({ query }: { query: URLSearchParams }): VNode {
+  const since = oneOf(periods, query.get("since"), "now");
+  const sort = oneOf(orders, query.get("sort"), "findings");
+  const typed = Object.keys(filters).map((name) => [name, query.get(name)?.trim() ?? ""] as const);
+  const chosen = typed.filter(([, value]) => value !== "");
+  const selection: ClientQuery = { ...Object.fromEntries(chosen), since_ms: periods[since].ms };
+  const clients = useClients({ ...selection, sort: sort === "findings" ? undefined : sort, limit: 200 });
+  return (
+    <>
+      <div class="toolbar-row client-filters" role="search" aria-label="Filter clients">
+        {Object.entries(filters).map(([name, label]) => (
+          <Filter key={name} label={label} name={name} value={query.get(name) ?? ""} />
+        ))}
+        <PeriodLinks current={since} />
+      </div>
+      <Findings selection={selection} />
+      <div class="card clients">
+        <Loaded resource={clients}>
+          {(list) => (
+            <>
+              <Gaps list={list} />
+              {list.total > 0 ? (
+                <Table
+                  label="Clients"
+                  columns={since === "now" ? columns : [...columns, lastActive]}
+                  rows={list.clients}
+                  rowKey={clientKey}
+                  sort={sort}
+                />
+              ) : (
+                <Empty
+                  title={`No ${chosen.length > 0 ? "matching " : ""}client ${gaps(list).length > 0 ? "is known to have been" : "was"} active ${periods[since].phrase}`}
+                >
+                  {chosen.length > 0 && (
+                    <p>
+                      A filter must match the whole name. <a href={href(["clients"], { since })}>Clear the filters</a>
+                    </p>
+                  )}
+                </Empty>
+              )}
+              <Omitted list={list} />
+            </>
+          )}
+        </Loaded>
+      </div>
+      <p class="muted small">
+        Rates are averages of the last minute, summed over all nodes. In a name, * stands for a number or a UUID.
+      </p>
+    </>
+  );
+}
+
+const explainedClients = 5;
+
+/** Findings has its own request, because another order of the table can leave out the clients with findings. */
+function Findings({ selection }: { selection: ClientQuery }): VNode | null {
+  const { data } = useClients({ ...selection, limit: explainedClients + 1 });
+  const clients = data?.clients.filter((c) => c.findings.length > 0) ?? [];
+  if (clients.length === 0) return null;
+  return (
+    <Card title="Findings">
+      {clients
+        .slice(0, explainedClients)
+        .flatMap((c) => c.findings.map((f) => <Finding key={clientKey(c) + f.kind} finding={f} client={c} />))}
+      {clients.length > explainedClients && (
+        <p class="card-foot muted small">More clients have findings. The table lists them first by default.</p>
+      )}
+    </Card>
+  );
+}
