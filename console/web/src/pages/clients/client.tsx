@@ -10,7 +10,7 @@ import { bytes, bytesPerSecond, count, duration, percent, perSecond, unknown } f
 import { href } from "../../router";
 import { useCan } from "../../session";
 import { NoPermission } from "./list";
-import { displayName, Finding, FindingBadges, Gaps, periods, useClients } from "./states";
+import { displayName, Finding, FindingBadges, Gaps, periods, Remedy, useClients } from "./states";
 
 export function ClientPage({ name, user }: { name: string; user: string }): VNode {
   const permitted = useCan("describe_cluster");
@@ -116,7 +116,7 @@ function LastError({ error: e }: { error: ClientError }): VNode {
         <Fact label="Time" items={[e.time_ms]} show={(ms) => <Time ms={ms} />} />
         <Fact label="Topic" items={e.topic ? [e.topic] : []} show={(name) => <TopicLink name={name} />} />
         {e.group && <Groups label="Group" names={[e.group]} />}
-        <Fact label="Remedy" items={e.remedy ? [e.remedy] : []} show={text} />
+        <Fact label="Remedy" items={e.remedy ? [e.remedy] : []} show={(remedy) => <Remedy>{remedy}</Remedy>} />
       </dl>
     </Card>
   );

@@ -71,6 +71,11 @@ export function FindingBadges({ client }: { client: Client }): VNode {
   );
 }
 
+/** Remedy shows the node's advice, in which backticks enclose commands and settings. */
+export function Remedy({ children }: { children: string }): VNode {
+  return <>{children.split("`").map((part, i) => (i % 2 === 1 ? <code key={i}>{part}</code> : part))}</>;
+}
+
 /** Finding explains a mistake and its remedy. It names the client if there is one. */
 export function Finding({ finding: f, client }: { finding: ClientFinding; client?: Client }): VNode {
   return (
@@ -91,7 +96,7 @@ export function Finding({ finding: f, client }: { finding: ClientFinding; client
         <strong>{f.kind}</strong> since <Time ms={f.since_ms} />. <Text>{sentence(f.detail)}</Text>
       </p>
       <p>
-        <Text>{f.remedy}</Text>
+        <Remedy>{f.remedy}</Remedy>
       </p>
     </div>
   );
