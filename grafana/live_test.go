@@ -34,7 +34,7 @@ func TestLive(t *testing.T) {
 	c := harness.NewCluster(t, harness.Options{Flags: map[string]string{
 		"shards": "3", "upload-interval": "300ms", "checkpoint-bytes": "1KiB", "log-retain-bytes": "0", "tail-bytes": "0",
 		"cache-bytes": "32MiB", "disk-min-free": "0",
-		"http-api": "true", "metrics-clients": ".*",
+		"http-api": "true", "metrics-clients": ".*", "client-finding-delay": "10s",
 		// Long timeouts keep the leaders stable on a busy machine, so that every node leads a shard and its counters
 		// keep increasing.
 		"raft-heartbeat-timeout": "5s", "raft-election-timeout": "5s", "raft-lease-timeout": "2s",
@@ -186,7 +186,6 @@ func (l *liveTest) queryNow(ctx context.Context, expr string) (model.Vector, err
 var quietPanels = []string{
 	"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics", "Delayed transactions",
 	"Schemas: wait for the backup", "Entries in memory", "Segments in pages", "Size of the pages", "Audit progress", "Scrubber progress",
-	"Client findings",
 }
 
 // allPanelsNonZero checks that each query of the required panels has been above 0 at some point.

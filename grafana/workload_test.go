@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -73,6 +74,7 @@ func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *har
 	w.repeat(ctx, 3*time.Second, w.txns.abandon)
 	w.repeat(ctx, 200*time.Millisecond, w.readOldRecords)
 	w.repeat(ctx, 500*time.Millisecond, w.sendInvalidRequests)
+	w.repeat(ctx, 200*time.Millisecond, w.keepFailing)
 	w.repeat(ctx, 2*time.Second, w.failUploads)
 	w.repeat(ctx, 5*time.Second, w.joinAndLeave)
 	w.repeat(ctx, 100*time.Millisecond, func(ctx context.Context) {
@@ -150,6 +152,12 @@ func (w *workload) sendInvalidRequests(ctx context.Context) {
 		_, _ = n.Produce(ctx, &streamhousev1.ProduceRequest{Topic: topic, Partition: new(int32(99)), Record: &streamhousev1.Record{}})
 		_, _ = n.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: topic, Group: group, Offset: 1 << 40})
 	}
+}
+
+// keepFailing is a client whose only request always fails, which earns it a finding.
+func (w *workload) keepFailing(ctx context.Context) {
+	ctx = metadata.AppendToOutgoingContext(ctx, streamhousev1.ClientIDHeader, "broken")
+	_, _ = w.cluster.Nodes[0].Produce(ctx, &streamhousev1.ProduceRequest{Topic: "no-orders", Record: &streamhousev1.Record{}})
 }
 
 // failUploads makes one upload attempt fail with a retriable error, and one with a permanent error.

@@ -50,7 +50,7 @@ dashboards-and-browser: $(SERVERS) $(BIN)/prometheus $(WEB_MODULES) chromium
 	@$(MAKE) -j2 --keep-going dashboards browser-briefly
 
 browser-briefly:
-	@$(MAKE) browser BROWSER_ARGS="--grep-invert 'the views of the (cluster|topics)|kill nodes|gets a finding'"
+	@$(MAKE) browser BROWSER_ARGS="--grep-invert 'the views of the (cluster|topics)|kill nodes'"
 
 # The targets of the benchmarks were set on one machine, so a miss on another one is only reported.
 nightly: ## Run the slow tests and the benchmarks, and print a table of the stages; STAGES selects some
