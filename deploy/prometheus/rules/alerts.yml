@@ -135,7 +135,7 @@ groups:
 
   - name: streamhouse-clients
     rules:
-      # A finding has already lasted for 3 minutes, so the alert needs no "for". A node that restarts forgets its
+      # A finding has already lasted for minutes, so the alert needs no "for". A node that restarts forgets its
       # findings, and the range bridges the time until it has made them again. Several nodes report the same client, so
       # a sum would be too high.
       - alert: ClientMisbehaving
@@ -144,7 +144,7 @@ groups:
           severity: warning
         annotations:
           summary: "A client has the finding {{ $labels.finding }}"
-          description: "At least {{ $value | humanize }} of the clients have made this mistake for 3 minutes. The command streamhouse client list names them."
+          description: "At least {{ $value | humanize }} of the clients kept making this mistake in the last 5 minutes. The command streamhouse client list names them."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ClientMisbehaving.md
 
   - name: streamhouse-cluster

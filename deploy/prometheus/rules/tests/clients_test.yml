@@ -24,7 +24,7 @@ tests:
           - exp_labels: {severity: warning, job: streamhouse, finding: failing}
             exp_annotations:
               summary: "A client has the finding failing"
-              description: "At least 2 of the clients have made this mistake for 3 minutes. The command streamhouse client list names them."
+              description: "At least 2 of the clients kept making this mistake in the last 5 minutes. The command streamhouse client list names them."
               runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ClientMisbehaving.md
       - eval_time: 12m
         alertname: ClientMisbehaving
