@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // TestBrowser passes its arguments on to Playwright.
 func TestBrowser(t *testing.T) {
 	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: map[string]string{
-		"http-api": "true", "shards": "3", "upload-interval": "1s", "disk-min-free": "0",
+		"http-api": "true", "shards": "3", "upload-interval": "1s", "disk-min-free": "0", "client-finding-delay": "10s",
 		// Chromium competes for the CPU, which must not cause elections.
 		"raft-heartbeat-timeout": "3s", "raft-election-timeout": "3s", "raft-lease-timeout": "3s",
 	}})

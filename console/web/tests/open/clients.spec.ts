@@ -37,10 +37,15 @@ test("an operator finds the client that causes the errors", async ({ page }) => 
   expect(await produceAs("invoicer-7", "invoices", { value: "paid" })).toBe(200);
   await whileFailing("export", "invoices", async () => {
     await visit(page, "");
-    await link(page.getByRole("navigation", { name: "Main" }), "Clients").click();
+    const event = page.getByRole("list", { name: "Events" }).getByRole("listitem").filter({ hasText: '"export"' });
+    await expect(event).toContainText("has the finding failing", { timeout: 90_000 });
+    await link(event, "client").click();
+    await expect(section(page, "Findings")).toContainText(/export of user ANONYMOUS: failing since .*its last error/);
     await expect(link(page, "console")).toBeVisible();
     await link(page, "Errors/s").click();
-    await expect.poll(async () => (await names(page, "Clients"))[0]).toBe("export");
+    await expect
+      .poll(async () => (await cells(page, "Clients", "Client", "Findings"))[0])
+      .toEqual(["export", "failing"]);
   });
 
   await field(page, "Topic").fill("invoices");
@@ -48,7 +53,7 @@ test("an operator finds the client that causes the errors", async ({ page }) => 
   await page.reload();
   await expect.poll(() => names(page, "Clients")).toEqual(["export", "invoicer-*"]);
 
-  await link(page, "export").click();
+  await link(table(page, "Clients"), "export").click();
   await expect(title(page)).toHaveText("export");
   const error = section(page, "Last error");
   await expect(stat(error, "Reason")).toHaveText("PARTITION_NOT_FOUND");
@@ -58,7 +63,7 @@ test("an operator finds the client that causes the errors", async ({ page }) => 
   await link(error, "invoices").click();
   await expect.poll(() => names(page, "Writers")).toEqual(["invoicer-*"]);
   expect(await cells(page, "Last errors on this topic", "Client", "Reason")).toEqual([
-    ["export", "PARTITION_NOT_FOUND"],
+    [expect.stringMatching(/^export/), "PARTITION_NOT_FOUND"],
   ]);
   await audit(page, "the clients of a topic");
 
@@ -100,18 +105,4 @@ test("findings come first in any order, and an incomplete list says why", async 
   await expect(page.getByText(/Node n2 did not respond.*Nodes n1 and n3 started.*Node n3 had too many/)).toBeVisible();
   await expect(page.getByText("These are the first 1 of 300 clients.")).toBeVisible();
   await audit(page, "the clients");
-});
-
-// A finding takes three minutes, so CI leaves this test to the nightly run.
-test("a client that keeps failing gets a finding", async ({ page }) => {
-  test.setTimeout(420_000);
-  await createTopic("refunds");
-  await whileFailing("refunder", "refunds", async () => {
-    await visit(page, "");
-    const event = page.getByRole("list", { name: "Events" }).getByRole("listitem").filter({ hasText: "refunder" });
-    await expect(event).toBeVisible({ timeout: 360_000 });
-    await link(event, "client").click();
-    await expect(section(page, "Findings")).toContainText(/refunder of user ANONYMOUS: failing since .*fail/);
-    expect((await cells(page, "Clients", "Client", "Findings"))[0]).toEqual(["refunder", "failing"]);
-  });
 });

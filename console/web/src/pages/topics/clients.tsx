@@ -61,7 +61,7 @@ const rowKey = (row: { client: Client }): string => clientKey(row.client);
 
 export function TopicClients({ topic, query }: { topic: string; query: URLSearchParams }): VNode {
   const permitted = useCan("describe_cluster");
-  const since = oneOf(periods, query.get("since"), "1h");
+  const since = oneOf(periods, query.get("since"), "24h");
   const clients = useClients({ topic, since_ms: periods[since].ms, limit: 1000 });
   if (!permitted) return <NoPermission />;
   return (
