@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/shard/group/classic"
@@ -60,7 +61,7 @@ func (c *Coordinator) JoinClassic(ctx context.Context, j *classic.Join) (res cla
 }
 
 func (c *Coordinator) joinMixed(ctx context.Context, j *classic.Join) (res classic.JoinResult, err error) {
-	subscription, err := c.checkMixedJoin(j)
+	protocols, subscription, err := c.checkMixedJoin(j)
 	if err != nil {
 		return res, err
 	}
@@ -85,7 +86,7 @@ func (c *Coordinator) joinMixed(ctx context.Context, j *classic.Join) (res class
 	}
 	h := Heartbeat{Epoch: stored.Epoch, Owned: ClassicPartitions(view, subscription.Owned), Spec: classicSpec(&classic.Member{
 		ID: key.member, InstanceID: j.InstanceID, ClientID: j.ClientID, ClientHost: j.ClientHost,
-		SessionTimeoutMs: j.SessionTimeoutMs, RebalanceTimeoutMs: j.RebalanceTimeoutMs, Protocols: j.Protocols,
+		SessionTimeoutMs: j.SessionTimeoutMs, RebalanceTimeoutMs: j.RebalanceTimeoutMs, Protocols: protocols,
 	})}
 	if h.Sequence, err = c.touchClassic(key, stored.Sequence); err != nil {
 		return res, err
@@ -104,29 +105,36 @@ func (c *Coordinator) joinMixed(ctx context.Context, j *classic.Join) (res class
 			sess.revokingSince = time.Time{} // the member has done what its rebalance timeout was running for
 		}
 	})
-	res = classic.JoinResult{MemberID: key.member, Generation: result.Epoch, ProtocolType: classic.ConsumerType, Protocol: j.Protocols[0].Name}
+	res = classic.JoinResult{MemberID: key.member, Generation: result.Epoch, ProtocolType: classic.ConsumerType, Protocol: protocols[0].Name}
 	return res, nil
 }
 
-// checkMixedJoin returns the subscription of a classic member, if the coordinator can assign its partitions.
-func (c *Coordinator) checkMixedJoin(j *classic.Join) (s classic.Subscription, err error) {
+// checkMixedJoin returns the protocols and the subscription of a classic member, if the coordinator can assign its
+// partitions. The first protocol is the one that the member is told to use. It is the member's preference, unless only
+// a later one lists owned partitions: franz-go can prefer an eager assignor while it rebalances cooperatively.
+func (c *Coordinator) checkMixedJoin(j *classic.Join) (protocols []classic.Protocol, s classic.Subscription, err error) {
 	mixed := fmt.Errorf("%w, whose members use the consumer protocol", classic.ErrInconsistentProtocol)
 	if err := c.checkMixedGroups(mixed); err != nil {
-		return s, err
+		return nil, s, err
 	}
 	if j.ProtocolType != classic.ConsumerType || len(j.Protocols) == 0 {
-		return s, mixed
+		return nil, s, mixed
 	}
-	s, ok := classic.ParseSubscription(j.Protocols[0].Metadata)
+	first := max(0, slices.IndexFunc(j.Protocols, func(p classic.Protocol) bool {
+		s, _ := classic.ParseSubscription(p.Metadata)
+		return len(s.Owned) > 0
+	}))
+	protocols = slices.Concat(j.Protocols[first:first+1], j.Protocols[:first], j.Protocols[first+1:])
+	s, ok := classic.ParseSubscription(protocols[0].Metadata)
 	if !ok {
-		return s, fmt.Errorf("%w: the subscription is malformed", mixed)
+		return nil, s, fmt.Errorf("%w: the subscription is malformed", mixed)
 	}
 	c.log.Read(func(r *Registry) { // as in Kafka, this check precedes ErrMemberIDRequired
 		if g := r.groups[j.Group]; g != nil {
-			err = g.membership.admitClassic(Spec{MemberID: j.MemberID, InstanceID: j.InstanceID, Protocols: j.Protocols})
+			err = g.membership.admitClassic(Spec{MemberID: j.MemberID, InstanceID: j.InstanceID, Protocols: protocols})
 		}
 	})
-	return s, err
+	return protocols, s, err
 }
 
 // touchClassic extends the session of a classic member of a mixed group, and returns the next sequence. A join does not
@@ -152,6 +160,8 @@ func (c *Coordinator) withMixedMember(name string, by classic.MemberRef, f func(
 		}
 		m, holder := g.classicMember(by.MemberID), g.instance(by.InstanceID)
 		switch {
+		case holder != nil && holder.spec.MemberID != by.MemberID && holder.sequence == 0 && by.Generation > holder.epoch:
+			err = ErrUnknownMember // the static member restarted while the conversion was in flight, and must join again
 		case holder != nil && holder.spec.MemberID != by.MemberID:
 			err = classic.ErrFencedInstance
 		case m == nil || by.InstanceID != "" && holder == nil:
@@ -217,7 +227,7 @@ func (c *Coordinator) RemoveMember(ctx context.Context, name string, by classic.
 			return err
 		}
 		// A conversion that is in flight still has the member, whose partitions would wait until its session has expired.
-		unlock, err := c.lockConversions(ctx)
+		unlock, err := c.lockConversion(ctx, name)
 		if err != nil {
 			return err
 		}

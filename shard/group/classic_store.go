@@ -26,7 +26,7 @@ func (s classicStore) Tenure(name string) (t classic.Tenure, err error) {
 		custody := r.Slots.Of(name)
 		t.Move, err = custody.Move, custody.Check()
 		if g := r.groups[name]; g != nil && err == nil {
-			if t.Epoch = g.membership.epoch; !g.membership.Empty() {
+			if t.Epoch, t.Conversion = g.membership.epoch, g.conversion; !g.membership.Empty() {
 				err = classic.ErrConverted
 			}
 		}

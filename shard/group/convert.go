@@ -12,8 +12,8 @@ import (
 //
 // When the first member of the consumer protocol joins a classic group, one log entry moves the classic members into
 // the Group and adds the new member. From then on the coordinator assigns the partitions. The classic members keep
-// their protocol, which classic_members.go translates. When only classic members remain, the entry that caused this
-// also hands them back to package classic.
+// their protocol, which classic_members.go translates. When only classic members remain and have the same epoch, the
+// entry that caused this also hands them back to package classic.
 //
 // The invariant is that a partition has at most one owner. Both conversions keep it by recording every partition that a
 // member may still consume: those in its last assignment, and those that it reported as owned when it last joined.
@@ -82,7 +82,7 @@ func (r *Registry) convertToConsumer(timeMs int64, name string, v *Conversion, h
 	g.membership = *converted
 	g.noteHeartbeat(timeMs)
 	r.updateSize(Size{}, g)
-	r.conversions++
+	r.noteConversion(g)
 	result.rebalance, result.convertedTo = converted.rebalanceSince(epoch, h.Spec, cause), ProtocolConsumer
 	return result, nil
 }
@@ -111,32 +111,54 @@ func (g *Group) isSettled() bool {
 	return unassigned == 0
 }
 
-// convertToClassic hands a group over to package classic if it has members and all of them use that protocol. It then
-// returns ProtocolClassic. The caller updates the registry's size.
-func (r *Registry) convertToClassic(timeMs int64, g *groupEntry) Protocol {
-	for _, m := range g.membership.members {
-		if !m.spec.IsClassic() {
-			return ""
-		}
-	}
-	if g.membership.Empty() {
+// convertToClassic hands a group over to package classic if all of its members use that protocol and have the same
+// epoch. It then returns ProtocolClassic. If rebalance is not set, the members keep a complete assignment. The caller
+// updates the registry's size.
+//
+// Members with different epochs first catch up here. A cooperative group leader before Kafka 3.5 ignores the partitions
+// of members with an older generation, and would assign them a second time.
+func (r *Registry) convertToClassic(timeMs int64, g *groupEntry, rebalance bool) Protocol {
+	if !g.membership.onlyClassic() {
 		return ""
 	}
+	sorted := g.membership.State().Members
+	if slices.ContainsFunc(sorted, func(m Member) bool { return m.Epoch != sorted[0].Epoch }) {
+		return ""
+	}
+	generation := g.membership.epoch
+	if rebalance && sorted[0].Epoch == generation {
+		generation++
+	}
 	var members []classic.Member
-	for _, id := range slices.Sorted(maps.Keys(g.membership.members)) {
+	for i := range sorted {
 		// The partitions that the member is revoking are those of its subscription that are not in its assignment.
-		m := g.membership.members[id]
+		m := g.membership.members[sorted[i].Spec.MemberID]
 		members = append(members, classic.Member{
-			ID: id, InstanceID: m.spec.InstanceID, ClientID: m.spec.ClientID, ClientHost: "/" + m.spec.ClientHost,
+			ID: m.spec.MemberID, InstanceID: m.spec.InstanceID, ClientID: m.spec.ClientID, ClientHost: "/" + m.spec.ClientHost,
 			SessionTimeoutMs: m.spec.SessionTimeoutMs, RebalanceTimeoutMs: m.spec.RebalanceTimeoutMs,
 			Protocols: m.spec.Protocols, Assignment: g.membership.classicAssignment(m), Epoch: m.epoch,
 		})
 	}
-	g.classic, g.membership = classic.Adopt(g.membership.epoch, members), Group{epoch: g.membership.epoch}
+	g.classic, g.membership = classic.Adopt(generation, members), Group{epoch: generation}
 	g.changedMs = timeMs
 	g.setKafkaExpiry(true, timeMs)
-	r.conversions++
+	r.noteConversion(g)
 	return ProtocolClassic
+}
+
+func (r *Registry) noteConversion(g *groupEntry) {
+	r.conversions++
+	g.conversion = r.conversions
+}
+
+// onlyClassic reports whether the group has members, and all of them use the classic protocol.
+func (g *Group) onlyClassic() bool {
+	for _, m := range g.members {
+		if !m.spec.IsClassic() {
+			return false
+		}
+	}
+	return !g.Empty()
 }
 
 // classicMember returns a member if it uses the classic protocol, and otherwise nil.
@@ -186,8 +208,7 @@ func (g *Group) mustRejoin(m *member) bool {
 		len(missing) > 0 && !slices.ContainsFunc(missing, func(id uint64) bool { return g.owners[id] != "" })
 }
 
-// classicAssignment encodes the partitions of a classic member. It omits those of deleted topics. The ids of a topic's
-// partitions ascend with their numbers.
+// classicAssignment encodes the partitions of a classic member. It omits those of deleted topics.
 func (g *Group) classicAssignment(m *member) []byte {
 	var assigned []classic.TopicPartitions
 	for _, topic := range slices.Sorted(maps.Keys(g.topics)) {

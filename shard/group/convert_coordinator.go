@@ -52,7 +52,7 @@ func (c *Coordinator) proposeJoin(ctx context.Context, name string, h Heartbeat)
 	}
 	cmd := Command{Group: name, Heartbeat: &h}
 	if stored := (classicStore{c}).LoadClassic(name); len(live.Members) > 0 || stored != nil && len(stored.Members) > 0 {
-		unlock, err := c.lockConversions(ctx)
+		unlock, err := c.lockConversion(ctx, name)
 		if err != nil {
 			return Result{}, err
 		}
@@ -68,14 +68,50 @@ func (c *Coordinator) proposeJoin(ctx context.Context, name string, h Heartbeat)
 	return result, err
 }
 
-// lockConversions waits until no classic group is being converted, and holds off the next conversion.
-func (c *Coordinator) lockConversions(ctx context.Context) (unlock func(), err error) {
-	select {
-	case c.converting <- struct{}{}:
-		return func() { <-c.converting }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
+// lockConversion waits until a group is not being converted, and holds off its next conversion.
+func (c *Coordinator) lockConversion(ctx context.Context, name string) (unlock func(), err error) {
+	done := make(chan struct{})
+	for {
+		other, locked := c.converting.LoadOrStore(name, done)
+		if !locked {
+			return func() { c.converting.Delete(name); close(done) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
+}
+
+// checkDisplaced keeps a static member that a classic member has replaced from taking its instance id back. The Go
+// client rejoins whenever it has been removed, and a join would evict the newer member.
+func (c *Coordinator) checkDisplaced(key memberKey, h Heartbeat) error {
+	if h.Spec.IsClassic() || !c.heldByClassic(key.group, h.Spec.InstanceID) {
+		return nil
+	}
+	if h.Epoch != 0 {
+		c.sessions.update(key, func(sess *session) { sess.displaced = true })
+	} else if c.sessions.get(key).displaced {
+		return ErrInstanceInUse
+	}
+	return nil
+}
+
+// heldByClassic reports whether a member of the classic protocol has an instance id, in either kind of group.
+func (c *Coordinator) heldByClassic(name, instanceID string) (held bool) {
+	if instanceID == "" {
+		return false
+	}
+	c.log.Read(func(r *Registry) {
+		if g := r.groups[name]; g != nil && g.isClassic() {
+			held = slices.ContainsFunc(g.classic.Members, func(m classic.Member) bool { return m.InstanceID == instanceID })
+		} else if g != nil {
+			m := g.membership.instance(instanceID)
+			held = m != nil && m.spec.IsClassic()
+		}
+	})
+	return held
 }
 
 // prepareConversion returns the conversion of a classic group, and adds the topics of its members to h. It returns nil

@@ -5,9 +5,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
@@ -187,12 +189,10 @@ func TestGroupReturnsToClassicProtocol(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
 	f.joinConsumer("k")
-	a, _ := f.rejoin("a", "A")
 	f.leave("k")
 	for range 2 {
 		require.Equal(t, "PreparingRebalance", f.phase())
-		// The two members are in different epochs, and neither may lose its partitions without a commit.
-		require.ErrorIs(t, f.beat("a", a.Generation), classic.ErrRebalancing)
+		// The members have not reached the last epoch, and must not lose their partitions without a commit.
 		require.ErrorIs(t, f.beat("b", 5), classic.ErrRebalancing)
 		require.NoError(t, f.commitAs("b", 5, Offset{PartitionID: f.ids[3], Offset: 7}))
 		f.failOver()
@@ -204,6 +204,78 @@ func TestGroupReturnsToClassicProtocol(t *testing.T) {
 	f.joinConsumer("k")
 	require.Equal(t, f.ids[2:], f.member("b").Assigned, "a second conversion knows what the first one knew")
 	require.ErrorIs(t, f.beat("b", 5), classic.ErrRebalancing)
+}
+
+func TestMembersReachOneEpochBeforeTheGroupReturns(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	f.joinConsumer("k")
+	f.rejoin("a", "A")
+	f.leave("k")
+	a, _ := f.rejoin("a", "A")
+	require.True(t, f.hasConsumers("g"))
+	b, assigned := f.rejoin("b", "B")
+	require.Len(t, assigned, 2)
+	require.Equal(t, a.Generation, b.Generation)
+	require.Equal(t, "PreparingRebalance", f.phase(), "the members' own assignor must take over")
+}
+
+func TestAssignmentHasPartitionNumbersAfterRecovery(t *testing.T) {
+	// A recovery gives a new id to a partition without an object, so the ids of this topic do not ascend.
+	o := fsm.FoundObject{Name: "o", SizeBytes: 1000, Footer: &metav1.ObjectFooter{ClusterId: "C1", Segments: []*metav1.FooterSegment{{
+		Topic: "t", TopicUuid: []byte("0123456789abcdef"), Partition: 1, Records: 1,
+		Entry: &metav1.SegmentEntry{PartitionId: 2, EndOffset: 1, SizeBytes: 100},
+	}}}}
+	f := &mixedFixture{kafkaFixture: newKafkaFixture(t, fsm.FeatureLevelMixedGroups)}
+	v, _, err := fsm.Recover(&fsm.Recovery{ID: ulid.MustNew(1, nil).String(), Base: f.meta.View(), ClusterID: "C1", Shards: 1,
+		Objects: []fsm.FoundObject{o}})
+	require.NoError(t, err)
+	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1})))
+	f.view = func() *fsm.View { return v }
+	f.joinConsumer("k")
+	_, assigned := f.rejoin("a", "A")
+	require.Len(t, assigned, 1)
+	other, _ := v.PartitionID("t", 1-assigned[0])
+	require.Equal(t, []uint64{other}, f.poll("k").Assigned)
+}
+
+func TestOwnedPartitionsInALaterProtocolAreKept(t *testing.T) {
+	f := newMixedFixture(t)
+	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1, 2, 3})))
+	f.joinConsumer("k")
+	joined, err := f.JoinClassic(t.Context(), &classic.Join{
+		Group: "g", MemberID: "a", InstanceID: "A", SessionTimeoutMs: 10_000, ProtocolType: classic.ConsumerType,
+		Protocols: append(rangeProtocol(), classic.Protocol{Name: "cooperative-sticky", Metadata: rangeProtocol(0, 1, 2, 3)[0].Metadata}),
+	})
+	require.NoError(t, err)
+	require.Equal(t, "cooperative-sticky", joined.Protocol)
+	require.Empty(t, f.poll("k").Assigned)
+}
+
+func TestReplacedStaticMemberDoesNotEvictItsSuccessor(t *testing.T) {
+	f := newMixedFixture(t)
+	old := f.send(ConsumerHeartbeat{MemberID: "k", InstanceID: new("A"), Names: []string{"t"}})
+	successor, _ := f.rejoin("", "A")
+	_, err := f.tryHeartbeat(ConsumerHeartbeat{MemberID: "k", InstanceID: new("A"), Epoch: old.Epoch})
+	require.ErrorIs(t, err, classic.ErrFencedInstance)
+
+	native := func(epoch int32, sequence int64) error {
+		spec := Spec{MemberID: "m", InstanceID: "A", Topics: []string{"t"}, SessionTimeoutMs: 1000, RebalanceTimeoutMs: 1000}
+		_, err := f.RunGroup(t.Context(), Command{Group: "g", Heartbeat: &Heartbeat{Spec: spec, Epoch: epoch, Sequence: sequence}})
+		return err
+	}
+	require.ErrorIs(t, native(old.Epoch, 2), ErrUnknownMember)
+	require.ErrorIs(t, native(0, 3), ErrInstanceInUse)
+	require.NoError(t, f.HeartbeatClassic("g", successor))
+}
+
+func TestGenerationThatStartsDuringTheConversionOnlyCausesARejoin(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	f.joinConsumer("k")
+	require.ErrorIs(t, f.beat("a", 6), classic.ErrRebalancing)
+	_, err := f.SyncClassic(t.Context(), "g", classic.MemberRef{MemberID: "b-restarted", InstanceID: "B", Generation: 6}, nil)
+	require.ErrorIs(t, err, ErrUnknownMember)
 }
 
 func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -58,9 +59,9 @@ type Coordinator struct {
 	source    Source
 	barrier   func(context.Context) error
 	takeovers takeovers
-	// converting is a semaphore that is held while a classic group is converted. conversionsSeen is the last value of
-	// Registry.conversions that the classic coordinator has followed.
-	converting      chan struct{}
+	// converting has a channel for each group that is being converted, which is closed afterwards. conversionsSeen is
+	// the last value of Registry.conversions that the classic coordinator has followed.
+	converting      sync.Map
 	conversionsSeen atomic.Uint64
 }
 
@@ -68,7 +69,7 @@ var _ hosted.Leader = (*Coordinator)(nil)
 
 // NewCoordinator returns a coordinator for the groups of a log.
 func NewCoordinator(log Log, view func() *fsm.View, retention time.Duration, logger *slog.Logger) *Coordinator {
-	c := &Coordinator{log: log, view: view, sessions: newSessions(), retention: retention, logger: logger, converting: make(chan struct{}, 1)}
+	c := &Coordinator{log: log, view: view, sessions: newSessions(), retention: retention, logger: logger}
 	c.barrier = func(context.Context) error { return nil }
 	c.classic = classic.NewCoordinator(classicStore{c}, logger)
 	c.classic.OnRebalance = c.recordClassicStart
@@ -165,6 +166,9 @@ func (c *Coordinator) heartbeat(ctx context.Context, name string, h Heartbeat) (
 	if result, unchanged := c.checkUnchanged(name, &h); unchanged {
 		return result, nil
 	}
+	if err := c.checkDisplaced(key, h); err != nil {
+		return Result{}, err
+	}
 	result, err := c.proposeHeartbeat(ctx, name, h)
 	switch {
 	case err == nil && c.sessions.hasEnded(key):
@@ -243,7 +247,7 @@ func (c *Coordinator) checkUnchanged(name string, h *Heartbeat) (result Result, 
 func (h *Heartbeat) addTopics(view *fsm.View, topics []string) {
 	for _, topic := range topics {
 		if t, ok := view.Topic(topic); ok && h.Topics[topic] == nil {
-			h.Topics[topic] = slices.Sorted(slices.Values(t.PartitionIDs))
+			h.Topics[topic] = slices.Clone(t.PartitionIDs)
 		}
 	}
 }

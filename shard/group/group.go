@@ -101,7 +101,8 @@ type Heartbeat struct {
 	Epoch int32
 	// Owned lists the partitions that the member is still consuming.
 	Owned []uint64
-	// Topics maps each existing topic in Spec.Topics and Group.Topics to its partition ids.
+	// Topics maps each existing topic in Spec.Topics and Group.Topics to its partition ids, in the order of their
+	// numbers. After a recovery from the object store, that need not be the order of the ids.
 	Topics map[string][]uint64
 }
 

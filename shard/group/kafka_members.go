@@ -83,6 +83,9 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, name string, r *Con
 	key := memberKey{name, r.MemberID}
 	stored, err := c.findConsumer(name, r.MemberID, r.InstanceID)
 	if err != nil && r.Epoch != 0 {
+		if r.InstanceID != nil && c.heldByClassic(name, *r.InstanceID) {
+			return Result{}, classic.ErrFencedInstance // ErrUnknownMember would make the member rejoin and evict its successor
+		}
 		return Result{}, err
 	}
 	sess := c.sessions.get(key)

@@ -74,6 +74,8 @@ type groupEntry struct {
 	mirror      MirrorState
 	// resetMs is when the offsets were first reset since members last committed, or 0. Older offsets are the members'.
 	resetMs int64
+	// conversion is the value of Registry.conversions after the group's last conversion.
+	conversion uint64
 }
 
 type committedOffset struct {
@@ -177,12 +179,12 @@ func (r *Registry) heartbeat(timeMs int64, name string, h Heartbeat) (Result, er
 	}
 	g := r.getOrCreate(name, timeMs)
 	before := g.membership.Size()
-	epoch, cause := g.membership.epoch, g.membership.causeOf(h)
+	epoch, cause, overdue := g.membership.epoch, g.membership.causeOf(h), g.membership.onlyClassic()
 	result, err := g.membership.Heartbeat(h)
 	if err == nil {
 		g.noteHeartbeat(timeMs)
 		result.rebalance = g.membership.rebalanceSince(epoch, h.Spec, cause)
-		result.convertedTo = r.convertToClassic(timeMs, g)
+		result.convertedTo = r.convertToClassic(timeMs, g, overdue)
 	}
 	r.updateSize(before, g)
 	r.deleteIfUnused(name, g)
@@ -245,7 +247,7 @@ func (r *Registry) leave(timeMs int64, name string, l Leave) (Result, error) {
 	}
 	completed, err := g.membership.Leave(l.MemberID, l.Epoch, l.Temporary)
 	result := Result{Completed: completed, rebalance: g.membership.rebalanceSince(epoch, spec, causeLeft)}
-	result.convertedTo = r.convertToClassic(timeMs, g)
+	result.convertedTo = r.convertToClassic(timeMs, g, true)
 	r.updateSize(before, g)
 	if err == nil && g.empty() {
 		g.changedMs = timeMs

@@ -32,6 +32,8 @@ type session struct {
 	revokeTimedOut bool
 	// invited is set from when the coordinator issues a member id to a classic client until that client joins.
 	invited bool
+	// displaced is set once a static member has found that a classic member has taken its instance id.
+	displaced bool
 	// consumer is set for a Kafka member after its first successful heartbeat on this coordinator.
 	consumer *consumerCache
 }

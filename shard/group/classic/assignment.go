@@ -81,8 +81,8 @@ func ParseSubscription(metadata []byte) (s Subscription, ok bool) {
 func EncodeAssignment(partitions []TopicPartitions, metadata []byte) []byte {
 	const latestVersion = 3
 	subscription, _ := ParseSubscription(metadata)
-	// The user data is empty instead of null, which @platformatic/kafka cannot decode.
-	assignment := kmsg.ConsumerMemberAssignment{Version: min(max(subscription.version, 0), latestVersion), UserData: []byte{}}
+	// The user data is null, as in Kafka. sarama would keep an empty value, which its sticky assignor cannot decode.
+	assignment := kmsg.ConsumerMemberAssignment{Version: min(max(subscription.version, 0), latestVersion)}
 	for _, tp := range partitions {
 		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic(tp))
 	}

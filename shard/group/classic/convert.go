@@ -90,10 +90,10 @@ func (m *HandoverMember) inherit(stored *State) error {
 	return nil
 }
 
-// Adopt returns the state of a group that has left the consumer protocol in the given epoch. The members have their
-// Epoch and Assignment from that protocol, and share at least one of their Protocols.
-func Adopt(epoch int32, members []Member) *State {
-	g := newLiveGroup(&State{Generation: epoch, ProtocolType: ConsumerType, Members: members}, time.Time{}, nil)
+// Adopt returns the state of a group that has left the consumer protocol. The members have their Epoch and Assignment
+// from that protocol, and share at least one of their Protocols. A generation above their epoch makes them rebalance.
+func Adopt(generation int32, members []Member) *State {
+	g := newLiveGroup(&State{Generation: generation, ProtocolType: ConsumerType, Members: members}, time.Time{}, nil)
 	g.Protocol = g.selectProtocol()
 	return g.state()
 }
@@ -112,9 +112,8 @@ type coverage struct {
 	partitions int      // the number of assigned partitions
 }
 
-// resumeAdopted prepares a group that was just loaded, if it is the result of Adopt. It starts a rebalance unless every
-// member had reached the last epoch, which is the case when a static member has replaced the last member of the
-// consumer protocol.
+// resumeAdopted prepares a group that was just loaded, if it is the result of Adopt. It starts a rebalance unless the
+// members' epoch is the group's generation.
 func (g *liveGroup) resumeAdopted(now time.Time) {
 	if !g.isAdopted() {
 		return

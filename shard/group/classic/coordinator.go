@@ -60,8 +60,9 @@ type SyncResult struct {
 type Tenure struct {
 	// Move changes whenever the group may have been in another shard.
 	Move uint64
-	// Epoch changes whenever the group has had members of the consumer protocol.
-	Epoch int32
+	// Epoch or Conversion changes whenever the group has had members of the consumer protocol.
+	Epoch      int32
+	Conversion uint64
 }
 
 // Store persists completed generations. It must be safe for concurrent use.
@@ -241,15 +242,17 @@ func (c *Coordinator) Sync(ctx context.Context, name string, by MemberRef, assig
 		return SyncResult{}, err
 	}
 	m, err := g.check(by)
-	protocol := g.Protocol
-	if g.Leader == "" && by.Protocol != nil { // before the conversion, each member was told its own preference
+	// An adopted member may have joined before the conversion. It was then told its own preference as the protocol, and
+	// still gets its assignment, so that all members enter the next rebalance from the same generation.
+	adopted, protocol := m != nil && m.Epoch != 0, g.Protocol
+	if adopted && by.Protocol != nil {
 		protocol = *by.Protocol
 	}
 	switch {
 	case err != nil:
 	case by.ProtocolType != nil && *by.ProtocolType != g.ProtocolType, by.Protocol != nil && *by.Protocol != protocol:
 		err = ErrInconsistentProtocol
-	case g.phase == preparing:
+	case g.phase == preparing && !adopted:
 		err = ErrRebalancing
 	}
 	if err != nil {
@@ -257,7 +260,7 @@ func (c *Coordinator) Sync(ctx context.Context, name string, by MemberRef, assig
 		return SyncResult{}, err
 	}
 	m.lastSeen = time.Now()
-	if g.phase == stable {
+	if g.phase == stable || adopted {
 		defer c.mu.Unlock()
 		return SyncResult{ProtocolType: g.ProtocolType, Protocol: protocol, Assignment: m.Assignment}, nil
 	}
