@@ -145,3 +145,10 @@ func TestHeaviestWeighsRequestsAndBytes(t *testing.T) {
 	repeat(100, func() { f.row("chatty").CountRequest(); f.row("chatty").CountRead("t", 1, 1) })
 	require.Equal(t, "u/chatty", heaviest())
 }
+
+func TestEveryFailureHasARemedy(t *testing.T) {
+	require.Equal(t, remedyDenied, remedyOf(Failure{Reason: "PERMISSION_DENIED"}))
+	require.Equal(t, remedyKey, remedyOf(Failure{Reason: "CORRUPT_BATCH", Field: "records.key"}))
+	require.Equal(t, remedyInvalid, remedyOf(Failure{Reason: "INVALID_FIELD", Field: "max_bytes"}))
+	require.Equal(t, remedyUnknown, remedyOf(Failure{Reason: "OF_A_LATER_RELEASE"}))
+}

@@ -9,8 +9,6 @@ const (
 	remedyTopic     = "The topic does not exist. Create it, or correct the name in the client."
 	remedyTopicName = "The topic's name is invalid. Use at most 249 letters, digits, dots, underscores and hyphens."
 	remedyKey       = "The topic is compacted, so every record needs a key. Set a key, or write to a topic that is not compacted."
-	remedyRecord    = "The topic rejects the records. A compacted topic requires a key in every record, and a topic with schema validation " +
-		"requires a registered schema. The node's log has the exact cause."
 	remedyTooLarge  = "A record is too large. Send smaller records, or raise the topic's max.message.bytes and the nodes' --max-record-bytes."
 	remedyTimestamp = "A record's timestamp is outside the range that the topic accepts. Check the client's clock, " +
 		"and the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms."
@@ -32,8 +30,8 @@ const (
 	remedyUnknown     = "The node's log has the details of this failure, at the debug level if the client has not caused it."
 )
 
-// remedies says what a reason means and what to do about it. It names no resource, because the caller of a list may not be
-// allowed to describe it.
+// remedies says what a reason means and what to do about it. It names no resource, because the caller of a list may
+// not be allowed to describe it.
 var remedies = map[string]string{
 	"PERMISSION_DENIED":                     remedyDenied,
 	"TOPIC_AUTHORIZATION_FAILED":            remedyDenied,
@@ -55,10 +53,9 @@ var remedies = map[string]string{
 	"POLICY_VIOLATION":           "The topic is mirrored or protected, so it cannot be changed in this way. Check `streamhouse topic describe`.",
 	"INVALID_CONFIG":             "A config has an unknown name or an invalid value. The node's log names it.",
 
-	"CORRUPT_BATCH": "A batch is invalid. The usual cause is a record without a key on a compacted topic, so set a key in every record. " +
-		"The node's log has the exact cause.",
+	"CORRUPT_BATCH":                "A batch cannot be decoded, or has an unsupported format or header. The node's log has the cause.",
 	"CORRUPT_MESSAGE":              "A batch cannot be decoded, or has a wrong checksum. Upgrade the client's library, and check its network.",
-	"INVALID_RECORD":               remedyRecord,
+	"INVALID_RECORD":               "A record fails the topic's schema validation. Register its schema, or correct the record.",
 	"RECORD_TOO_LARGE":             remedyTooLarge,
 	"MESSAGE_TOO_LARGE":            remedyTooLarge,
 	"REQUEST_TOO_LARGE":            "The request is too large. Send smaller batches, or raise the nodes' --max-request-bytes.",

@@ -56,6 +56,11 @@ func (e *MissingKeyError) Error() string {
 // Unwrap returns ErrCorrupt.
 func (e *MissingKeyError) Unwrap() error { return ErrCorrupt }
 
+// ErrorReason implements reason.Carrier. The field tells this mistake from a batch that cannot be decoded.
+func (e *MissingKeyError) ErrorReason() (reason.Reason, map[string]string) {
+	return reason.CorruptBatch, map[string]string{"field": "records.key"}
+}
+
 // TooLargeError names the part that is too large, and the limit. It unwraps to ErrTooLarge.
 type TooLargeError struct {
 	// What is the part that is too large: "batch", "record" or "decompressed batch".

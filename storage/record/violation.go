@@ -1,6 +1,10 @@
 package record
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
 
 // Violation identifies the topic rule that a well-formed record breaks.
 type Violation uint8
@@ -63,3 +67,11 @@ func (e *InvalidRecordsError) Error() string {
 
 // Unwrap returns ErrCorrupt.
 func (e *InvalidRecordsError) Unwrap() error { return ErrCorrupt }
+
+// ErrorReason implements reason.Carrier. The field tells these mistakes from a batch that cannot be decoded.
+func (e *InvalidRecordsError) ErrorReason() (reason.Reason, map[string]string) {
+	if e.HasInvalidTimestamp {
+		return reason.CorruptBatch, map[string]string{"field": "records.timestamp_ms"}
+	}
+	return reason.CorruptBatch, map[string]string{"field": "records.key"}
+}
