@@ -82,7 +82,9 @@ func (m Method) OnDataPath() bool {
 
 // Count counts a request of the method in a client's row.
 func (m Method) Count(row *clients.Row) {
-	if row.CountRequest(); m.OnDataPath() {
+	if m.OnDataPath() {
 		row.CountOperation()
+	} else {
+		row.CountRequest()
 	}
 }

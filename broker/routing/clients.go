@@ -17,7 +17,8 @@ const ClientRowsTimeout = 2 * QueryTimeout
 // ClientRows queries another node for the rows of its clients. It returns nil if the node does not respond within
 // ClientRowsTimeout, or runs a release that does not count clients.
 func (r *Router) ClientRows(ctx context.Context, nodeID string, filter *streamhousev1.ListClientsRequest) *nodev1.ListClientRowsResponse {
-	res, err := query(ctx, r, nodeID, ClientRowsTimeout, &nodev1.ListClientRowsRequest{Filter: filter}, nodev1.NodeServiceClient.ListClientRows)
+	req := &nodev1.ListClientRowsRequest{Filter: filter}
+	res, err := query(ctx, r, nodeID, ClientRowsTimeout, req, nodev1.NodeServiceClient.ListClientRows)
 	if err != nil {
 		return nil
 	}

@@ -141,7 +141,8 @@ func appendText(dst []byte, s string, limit int) []byte {
 	}
 	for s != "" {
 		c := firstCharacter(s)
-		if limit -= len(c); limit < 0 {
+		limit -= len(c)
+		if limit < 0 {
 			break
 		}
 		dst, s = append(dst, c...), s[len(c):]

@@ -8,8 +8,8 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
-// List returns the rows that match the name, the user and the host of the filter, for Sum. It includes the rows that are
-// not current, because they belong to the totals of a client that now uses another node.
+// List returns the rows that match the name, the user and the host of the filter, for Sum. It includes the rows that
+// are not current, because they belong to the totals of a client that now uses another node.
 func (t *Table) List(filter *streamhousev1.ListClientsRequest) *nodev1.ListClientRowsResponse {
 	t.sampleMu.Lock()
 	defer t.sampleMu.Unlock()

@@ -113,12 +113,20 @@ func (r *Row) Key() Key {
 	return r.key
 }
 
-// CountRequest counts a request of any kind.
+// CountRequest counts a request that neither writes, reads nor commits.
 func (r *Row) CountRequest() { r.add(requests) }
 
 // CountOperation counts a request that writes, reads or commits, whether it succeeds or not. A client is failing if
 // its faults exceed half of these.
-func (r *Row) CountOperation() { r.add(operations) }
+func (r *Row) CountOperation() {
+	if r == nil {
+		return
+	}
+	r = r.lock()
+	r.totals[requests]++
+	r.totals[operations]++
+	r.mu.Unlock()
+}
 
 // CountProducer counts a new producer id without a transactional id.
 func (r *Row) CountProducer() { r.add(newProducers) }

@@ -67,10 +67,11 @@ func (r *Row) activityLocked(now time.Time) activity {
 	}
 	var end time.Duration // of an interval, as the time before now
 	for i, sampled := range r.table.sampleTimes {
-		start, weight := min(now.Sub(sampled), age), 1.0
 		if end >= rateWindow {
 			break
-		} else if start > rateWindow {
+		}
+		start, weight := min(now.Sub(sampled), age), 1.0
+		if start > rateWindow {
 			weight = float64(rateWindow-end) / float64(start-end)
 		}
 		for c := range a.counts {

@@ -140,7 +140,6 @@ func BenchmarkCountWriteRequest(b *testing.B) {
 		if i%(1<<20) == 0 {
 			table.clock.tick()
 		}
-		r.CountRequest()
 		r.CountOperation()
 		r.CountWrite("orders", 100, 1, 1)
 	}

@@ -35,7 +35,8 @@ func instanceOf(r *nodev1.ClientRow) instance {
 
 // Sum combines the results of Table.List, by node id, into the response to req, whose limit must be positive. A nil
 // result stands for a missing node. The response shares memory with the results.
-func Sum(nodes map[string]*nodev1.ListClientRowsResponse, req *streamhousev1.ListClientsRequest, scope Scope) *streamhousev1.ListClientsResponse {
+func Sum(nodes map[string]*nodev1.ListClientRowsResponse, req *streamhousev1.ListClientsRequest, scope Scope,
+) *streamhousev1.ListClientsResponse {
 	res := new(streamhousev1.ListClientsResponse)
 	var rows []nodeRow
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {

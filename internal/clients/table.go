@@ -162,14 +162,15 @@ func (t *Table) reserveLocked(p *pool, limit int, now int64) bool {
 		}
 		r.mu.Unlock()
 	}
-	if p.activeUntilMs = oldestMs + minIdle.Milliseconds(); now < p.activeUntilMs || !t.removeLocked(oldest, oldestMs) {
+	p.activeUntilMs = oldestMs + minIdle.Milliseconds()
+	if now < p.activeUntilMs || !t.removeLocked(oldest, oldestMs) {
 		return false
 	}
 	t.other.inherit(oldest)
 	return true
 }
 
-// removeLocked removes a row unless it has a connection, was active after idleMs, or is gone. It reports whether it did.
+// removeLocked removes a row unless it is connected, was active after idleMs, or is gone. It reports whether it did.
 func (t *Table) removeLocked(r *Row, idleMs int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -186,11 +187,13 @@ func (t *Table) removeLocked(r *Row, idleMs int64) bool {
 	if from := (origin{r.key.User, r.key.Host}); r.key.isClient() {
 		p := t.origins[from]
 		delete(t.origins, from) // The map's key may share the memory of this row's id.
-		if p.rows = remove(p.rows, isRow); len(p.rows) > 0 {
+		p.rows = remove(p.rows, isRow)
+		if len(p.rows) > 0 {
 			t.origins[origin{p.rows[0].key.User, p.rows[0].key.Host}] = p
 		}
 	}
-	if t.removals++; t.removals == maxRows {
+	t.removals++
+	if t.removals == maxRows {
 		t.rows, t.origins, t.removals = rebuilt(t.rows), rebuilt(t.origins), 0
 	}
 	return true

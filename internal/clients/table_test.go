@@ -14,7 +14,6 @@ import (
 func useEveryMethod(r *Row) {
 	r.Attach()
 	r.CountConnection()
-	r.CountRequest()
 	r.CountOperation()
 	r.CountProducer()
 	r.CountWrite("orders", 100, 3, 2)
