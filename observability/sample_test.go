@@ -54,6 +54,10 @@ func TestSampling(t *testing.T) {
 		l.Debug("failed")
 	}
 	require.Equal(t, 50, lines(), "debug lines are not sampled")
+	for range 50 {
+		l.Warn("failed", suppressedField, 0)
+	}
+	require.Equal(t, 50, lines(), "lines that their source has limited are not sampled again")
 }
 
 // The count of dropped lines is written at the end of a period, and when the node stops.

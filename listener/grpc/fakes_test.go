@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
@@ -93,7 +94,7 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	require.NoError(t, err)
 	c.broker, err = broker.New(broker.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: router, History: f.History,
-		Auth:    auth.New(auth.Config{Metadata: f.Meta}),
+		Auth:    auth.New(auth.Config{Metadata: f.Meta, Clients: clients.New(clients.Config{})}),
 		Metrics: broker.NewMetrics(c.reg), TracerProvider: cfg.TracerProvider,
 	})
 	require.NoError(t, err)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -31,6 +32,11 @@ func TestQueueIsServedByANodeWithoutShards(t *testing.T) {
 	require.NoError(t, err)
 	require.Nil(t, settled.GetResults()[0].GetError())
 	require.Equal(t, streamhousev1.ErrorReason_ERROR_REASON_ALREADY_SETTLED, settled.GetResults()[1].GetError().GetReason())
+
+	client := brokertest.ListClients(c.broker.Auth().Clients())["grpc-go "+grpc.Version+"@ANONYMOUS"]
+	require.Equal(t, []string{"q"}, client.GetGroups())
+	require.EqualValues(t, len("first"), client.GetTotals().GetReadBytes())
+	require.EqualValues(t, len("firstsecond"), client.GetTotals().GetWrittenBytes(), "a forwarded write counts on this node")
 }
 
 func TestFailedQueueRequestsAreCounted(t *testing.T) {

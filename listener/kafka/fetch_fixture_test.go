@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clients"
 )
 
 // pipeFixture runs the server of node n1 for tests on the virtual clock. Its connections are unbuffered, so a write
@@ -70,7 +71,7 @@ func newPipeFixture(t *testing.T) *pipeFixture {
 	}
 	b, err := broker.New(broker.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History, Metrics: broker.NewMetrics(f.brokerMetrics),
-		Auth:  auth.New(auth.Config{Metadata: f.Meta}),
+		Auth:  auth.New(auth.Config{Metadata: f.Meta, Clients: clients.New(clients.Config{})}),
 		Alive: func(id string) bool { return id != "n3" || !f.n3Down.Load() },
 	})
 	require.NoError(t, err)

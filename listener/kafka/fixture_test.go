@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -73,7 +74,7 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{Cluster: brokertest.NewCluster(t, true), log: &lockedBuffer{}}
 	b, err := broker.New(broker.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
-		Auth:  auth.New(auth.Config{Metadata: f.Meta}),
+		Auth:  auth.New(auth.Config{Metadata: f.Meta, Clients: clients.New(clients.Config{})}),
 		Alive: func(nodeID string) bool { return nodeID != f.deadNode },
 	})
 	require.NoError(t, err)
