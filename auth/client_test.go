@@ -157,6 +157,7 @@ func TestAuditedFailuresAreNotLoggedTwice(t *testing.T) {
 	f := newRejectionFixture(t)
 	f.fail("h", "export", "secret", func(ctx context.Context) error { return f.Authorize(ctx, access.Write, access.Topic("secret")) })
 	require.Regexp(t, `msg=access .*user=alice .*secret.* client_id=export`, f.log.String())
+	f.reject("h", "export", "", reason.PermissionDenied) // Admission rejects a retry before its topic is read.
 	require.Equal(t, "secret", brokertest.ListClients(f.Clients())["export@alice"].GetLastError().GetTopic())
 
 	f.fail("h", "export", "t", func(ctx context.Context) error { return f.AuditChange(ctx, reason.Invalid("config", "no"), "alter t") })

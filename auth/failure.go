@@ -15,7 +15,8 @@ const (
 	maxLoggedMessageBytes = 1024
 )
 
-// FailureKind says who has to act on a failed request. A request with several failures is reported with the highest one.
+// FailureKind says who has to act on a failed request. A request with several failures is reported with the highest
+// one.
 type FailureKind int
 
 const (
@@ -73,8 +74,10 @@ func FailureOf(ctx context.Context, err error, topic, group string) Failure {
 // because the throttled time shows it.
 func CountFailure(ctx context.Context, f Failure) {
 	if f.Kind != Routine {
-		ClientRow(ctx).CountFailure(clients.Failure{
+		c := callOf(ctx)
+		c.row.CountFailure(clients.Failure{
 			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: f.Kind == Rejection && !f.quota,
+			Unread: c.rules.OnDataPath() && f.Topic == "" && f.Group == "",
 		})
 	}
 }
@@ -95,7 +98,8 @@ func (a *Authorizer) ReportFailure(ctx context.Context, log *slog.Logger, level 
 	if !log.Enabled(ctx, level) {
 		return
 	}
-	attrs := append(a.RequestAttrs(ctx, f.Topic, f.Group), slog.String("reason", f.Reason), slog.String("error", clip(f.Message, maxLoggedMessageBytes)))
+	attrs := a.RequestAttrs(ctx, f.Topic, f.Group)
+	attrs = append(attrs, slog.String("reason", f.Reason), slog.String("error", clip(f.Message, maxLoggedMessageBytes)))
 	if details != nil {
 		attrs = append(attrs, details()...)
 	}
@@ -115,8 +119,8 @@ func (a *Authorizer) ReportError(
 	a.ReportFailure(ctx, log, level, FailureOf(ctx, err, topic, group), details)
 }
 
-// RequestAttrs returns the fields with which the request log of every protocol names a request and its client. topic and
-// group may be empty.
+// RequestAttrs returns the fields with which the request log of every protocol names a request and its client. topic
+// and group may be empty.
 func (a *Authorizer) RequestAttrs(ctx context.Context, topic, group string) []slog.Attr {
 	c := callOf(ctx)
 	attrs := append(make([]slog.Attr, 0, 16), slog.String("method", clip(c.method, maxLoggedNameBytes)))

@@ -61,6 +61,9 @@ type Failure struct {
 	Topic, Group string
 	// Fault is set if the client has caused the failure. Redirects and outages of the cluster are not its fault.
 	Fault bool
+	// Unread is set if the request was rejected before the node knew its topic. It then keeps the topic and the group of a
+	// last error with the same reason.
+	Unread bool
 }
 
 type failure struct {
@@ -222,6 +225,9 @@ func (r *Row) CountFailure(f Failure) {
 	last := r.lastFailure
 	if last.fault && !f.Fault && now-last.timeMs < rateWindow.Milliseconds() {
 		return // A redirect must not hide the mistake that a finding is about.
+	}
+	if f.Unread && f.Reason == last.reason {
+		f.Topic, group = last.topic, last.group
 	}
 	last.timeMs, last.fault, last.remedy, last.group = now, f.Fault, remedy, group
 	keepName(&last.reason, f.Reason)
