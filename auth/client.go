@@ -16,7 +16,8 @@ type Client struct {
 	ID, Software string
 }
 
-// ClientFromHeaders returns the gRPC or HTTP client with the given values of streamhousev1.ClientIDHeader and User-Agent.
+// ClientFromHeaders returns the gRPC or HTTP client with the given values of streamhousev1.ClientIDHeader and
+// User-Agent.
 func ClientFromHeaders(protocol clients.Protocol, id, userAgent string) Client {
 	if decoded, err := url.PathUnescape(id); err == nil { // An id that was typed by hand may contain a plain percent sign.
 		id = decoded
@@ -31,8 +32,8 @@ func SetClient(ctx context.Context, client Client, row *clients.Row) {
 	c.client, c.row = client, row
 }
 
-// ClientRow returns the row in which the request of ctx counts. It is nil, and counts nothing, unless the request's client
-// is connected to this node.
+// ClientRow returns the row in which the request of ctx counts. It is nil, and counts nothing, unless the request's
+// client is connected to this node.
 func ClientRow(ctx context.Context) *clients.Row {
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
 		return c.row
@@ -42,7 +43,9 @@ func ClientRow(ctx context.Context) *clients.Row {
 
 // ResolveClient returns the row of a client whose credentials have been accepted.
 func (a *Authorizer) ResolveClient(c Caller, client Client) *clients.Row {
-	return a.cfg.Clients.Resolve(clients.Key{User: a.userOf(&c), Name: client.ID, Host: c.host, Protocol: client.Protocol, Software: client.Software})
+	return a.cfg.Clients.Resolve(clients.Key{
+		User: a.userOf(&c), Name: client.ID, Host: c.host, Protocol: client.Protocol, Software: client.Software,
+	})
 }
 
 // ResolveFailedLogin returns the row for the failed logins from the caller's host.
@@ -58,11 +61,11 @@ func (a *Authorizer) userOf(c *Caller) string {
 	return access.Anonymous
 }
 
-// CountRequest resolves the row of a request and counts the request in it, unless it has a row already. err is the result
-// of the request's admission, or the error with which the request has failed before that.
+// CountRequest resolves the row of a request and counts the request in it, unless it has a row already. err is the
+// result of the request's admission, or the error with which the request has failed before that.
 //
-// A method that needs no credentials counts only as a failed login. Health probes are not clients, and a browser that has
-// yet to sign in is not an anonymous one.
+// A method that needs no credentials counts only as a failed login. Health probes are not clients, and a browser that
+// has yet to sign in is not an anonymous one.
 func (a *Authorizer) CountRequest(ctx context.Context, err error) {
 	switch c := callOf(ctx); {
 	case c.row != nil:

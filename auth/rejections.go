@@ -22,8 +22,8 @@ const (
 // rejectionLog limits the lines about rejected requests. A client's first rejection for a reason is logged immediately.
 // After that, each flush logs the latest one with the number of those that it has suppressed.
 //
-// A client is a row of the table of clients, so random names or topics do not get it more lines. The zero value is ready
-// to use.
+// A client is a row of the table of clients, so random names or topics do not get it more lines. The zero value is
+// ready to use.
 type rejectionLog struct {
 	mu      sync.Mutex
 	all     map[*clients.Row][]rejectionSeries
@@ -44,7 +44,8 @@ type rejectionLine struct {
 	attrs []slog.Attr
 }
 
-// write logs the line. The field suppressed also exempts it from the logger's own limit, which does not tell clients apart.
+// write logs the line. The field suppressed also exempts it from the logger's own limit, which does not tell clients
+// apart.
 func (l rejectionLine) write(ctx context.Context, suppressed int) {
 	l.log.LogAttrs(ctx, l.level, "request failed", append(l.attrs, slog.Int("suppressed", suppressed))...)
 }

@@ -98,7 +98,8 @@ type ClientInfo struct {
 type ClientTotals struct {
 	// Errors counts the Requests that failed.
 	Requests, Errors int64
-	// WrittenBytes, WrittenRecords and WrittenBatches include retries.
+	// WrittenBytes, WrittenRecords and WrittenBatches count acknowledged writes. The bytes are those of keys,
+	// values and headers.
 	WrittenBytes, WrittenRecords, WrittenBatches int64
 	// ReadBytes and ReadRecords include the deliveries of queues.
 	ReadBytes, ReadRecords int64
@@ -112,7 +113,8 @@ type ClientTotals struct {
 type ClientRates struct {
 	// Errors is the part of Requests that fails.
 	Requests, Errors float64
-	// WrittenBytes, WrittenRecords and WrittenBatches include retries.
+	// WrittenBytes, WrittenRecords and WrittenBatches count acknowledged writes. The bytes are those of keys,
+	// values and headers.
 	WrittenBytes, WrittenRecords, WrittenBatches float64
 	// ReadBytes and ReadRecords include the deliveries of queues.
 	ReadBytes, ReadRecords float64

@@ -14,7 +14,7 @@ func clientPanels() []Panel {
 		graph("Active clients", "Pairs of a user and a client name that were active on each node in the last minute. A client counts on every node that it uses.",
 			style{unit: count, steps: activitySteps()},
 			query{"max by (node) (streamhouse_clients" + nodeSelector + ")", "{{node}}"}),
-		topClients("Top clients by bytes written", "Bytes that each client writes per second, including retries.",
+		topClients("Top clients by bytes written", "Bytes that each client writes per second, in keys, values and headers.",
 			"streamhouse_client_written_bytes_total", style{unit: bytesPerSecond, steps: activitySteps()}),
 		topClients("Top clients by bytes read", "Bytes that each client reads per second.",
 			"streamhouse_client_read_bytes_total", style{unit: bytesPerSecond, steps: activitySteps()}),

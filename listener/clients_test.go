@@ -92,7 +92,9 @@ func startNode(t *testing.T) *node {
 	n.kafkaAddr = serve(t, func(l net.Listener) error { return kafkaServer.Serve(t.Context(), "kafka", l) })
 	t.Cleanup(func() { require.NoError(t, kafkaServer.Close(0)) })
 
-	api := httpapi.New(httpapi.Config{NodeID: "n1", Auth: n.broker.Auth(), Logger: log, CallerOf: func(*http.Request) auth.Caller { return client }})
+	api := httpapi.New(httpapi.Config{
+		NodeID: "n1", Auth: n.broker.Auth(), Logger: log, CallerOf: func(*http.Request) auth.Caller { return client },
+	})
 	api.Start(httpapi.Backend{Broker: n.broker, Admin: a, Requests: inflight.NewLimiter(64 << 20), Responses: inflight.NewLimiter(64 << 20)})
 	httpServer := httptest.NewServer(api)
 	t.Cleanup(httpServer.Close)
@@ -110,7 +112,8 @@ func ignoreStopped(err error) error {
 // kafkaBroker returns a connection of franz-go to the node.
 func (n *node) kafkaBroker(t *testing.T, opts ...kgo.Opt) (*kgo.Broker, *kgo.Client) {
 	t.Helper()
-	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.kafkaAddr), kgo.ClientID("app-7"), kgo.DisableClientMetrics(), kgo.MaxVersions(kversion.V2_8_0()))...)
+	opts = append(opts, kgo.SeedBrokers(n.kafkaAddr), kgo.ClientID("app-7"), kgo.MaxVersions(kversion.V2_8_0()))
+	c, err := kgo.NewClient(opts...)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	return c.SeedBrokers()[0], c
@@ -182,7 +185,8 @@ func grpcStreamSession(t *testing.T, n *node) session {
 	require.NoError(t, err)
 	return session{
 		write: func(key []byte) {
-			require.NoError(t, writes.Send(&streamhousev1.ProduceStreamRequest{Write: &streamhousev1.ProduceStreamRequest_Batch{Batch: batchRequest(key)}}))
+			write := &streamhousev1.ProduceStreamRequest_Batch{Batch: batchRequest(key)}
+			require.NoError(t, writes.Send(&streamhousev1.ProduceStreamRequest{Write: write}))
 			_, err := writes.Recv()
 			require.NoError(t, err)
 		},
@@ -239,7 +243,8 @@ func TestEveryProtocolCountsAndLogsItsClients(t *testing.T) {
 			require.Equal(t, []string{"app-*@ANONYMOUS"}, slices.Collect(maps.Keys(n.clients())))
 			c := n.clients()["app-*@ANONYMOUS"]
 			totals := c.GetTotals()
-			require.Equal(t, []int64{int64(len("keyvalue")), 1, 1}, []int64{totals.GetWrittenBytes(), totals.GetWrittenRecords(), totals.GetWrittenBatches()})
+			require.EqualValues(t, len("keyvalue"), totals.GetWrittenBytes())
+			require.Equal(t, []int64{1, 1}, []int64{totals.GetWrittenRecords(), totals.GetWrittenBatches()})
 			require.Equal(t, []int64{int64(readBytes), 1}, []int64{totals.GetReadBytes(), totals.GetReadRecords()})
 			require.EqualValues(t, 3+strings.Count(n.logged(), "method=kafka/ApiVersions"), totals.GetRequests())
 			require.EqualValues(t, 1, totals.GetErrors())
@@ -265,7 +270,8 @@ func TestKafkaClientAppearsOnlyAsItsUser(t *testing.T) {
 	require.Len(t, n.clients(), 1)
 	alice := n.clients()["app-*@alice"]
 	require.EqualValues(t, strings.Count(n.logged(), "method=kafka/"), alice.GetTotals().GetRequests())
-	require.Equal(t, []int64{1, 1, 1}, []int64{int64(alice.GetConnections()), alice.GetTotals().GetNewConnections(), alice.GetTotals().GetNewProducers()})
+	require.EqualValues(t, 1, alice.GetConnections())
+	require.Equal(t, []int64{1, 1}, []int64{alice.GetTotals().GetNewConnections(), alice.GetTotals().GetNewProducers()})
 	c.Close()
 	require.Eventually(t, func() bool { return n.clients()["app-*@alice"].GetConnections() == 0 }, time.Minute, time.Millisecond)
 
@@ -302,7 +308,8 @@ func TestTransactionCountsAsAWriteButNotAsANewProducer(t *testing.T) {
 	})
 	require.NoError(t, err)
 	_, err = c.CommitTransaction(ctx, &streamhousev1.CommitTransactionRequest{
-		Producer: initialized.GetProducer(), Writes: []*streamhousev1.TransactionWrite{{Topic: "t", Records: batchRequest([]byte("key")).GetRecords()}},
+		Producer: initialized.GetProducer(),
+		Writes:   []*streamhousev1.TransactionWrite{{Topic: "t", Records: batchRequest([]byte("key")).GetRecords()}},
 	})
 	require.NoError(t, err)
 	totals := n.clients()["app-*@ANONYMOUS"].GetTotals()

@@ -286,8 +286,8 @@ func (r *TopicReader) Throttle(ctx context.Context, bytes int) error {
 	return r.rd.auth.WaitForQuota(ctx, access.ConsumeBytes, bytes)
 }
 
-// Count adds records that the caller receives to the consumer metrics and to the caller's row. bytes is the size of their
-// keys, values and headers.
+// Count adds records that the caller receives to the consumer metrics and to the caller's row. bytes is the size of
+// their keys, values and headers.
 func (r *TopicReader) Count(ctx context.Context, records, bytes int) {
 	r.rd.cfg.CountRecords(r.topic.Name, "", records)
 	auth.ClientRow(ctx).CountRead(r.topic.Name, bytes, records)

@@ -36,8 +36,8 @@ const (
 // it. It must exceed gRPC's pooling threshold, because gRPC never returns a smaller buffer to its pool.
 const minCountedResponseBytes = 32 << 10
 
-// Auth knows the client of the request in a context. *auth.Authorizer implements it. Its methods are safe for concurrent
-// use, and wait for nothing but the log.
+// Auth knows the client of the request in a context. *auth.Authorizer implements it. Its methods are safe for
+// concurrent use, and wait for nothing but the log.
 type Auth interface {
 	// Redact removes from an error the details that the client may not see. It is called after the error has been logged.
 	Redact(ctx context.Context, err error) error

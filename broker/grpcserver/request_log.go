@@ -16,9 +16,9 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// requestLog logs RPCs. Failures of this node are logged as errors, and temporary cluster problems as warnings. The slog
-// handler samples them if they become frequent. auth decides about the mistakes of clients. All other RPCs are logged at
-// debug level.
+// requestLog logs RPCs. Failures of this node are logged as errors, and temporary cluster problems as warnings. The
+// slog handler samples them if they become frequent. auth decides about the mistakes of clients. All other RPCs are
+// logged at debug level.
 type requestLog struct {
 	log  *slog.Logger
 	auth Auth // nil if the callers are nodes
@@ -99,6 +99,9 @@ func subjectOf(req any) (topic, group string) {
 	switch r := req.(type) {
 	case interface{ GetTopic() string }:
 		topic = r.GetTopic()
+	case *streamhousev1.CreateTopicRequest, *streamhousev1.GetTopicRequest, *streamhousev1.AlterTopicRequest,
+		*streamhousev1.DeleteTopicRequest, *streamhousev1.TrimTopicRequest, *streamhousev1.UndeleteTopicRequest:
+		topic = r.(interface{ GetName() string }).GetName()
 	case *streamhousev1.CommitTransactionRequest:
 		if len(r.GetWrites()) > 0 {
 			topic = r.GetWrites()[0].GetTopic()

@@ -163,7 +163,8 @@ func nativeStatus(err error) *status.Status {
 	return nil
 }
 
-// FromNativeStatus assigns a reason to the status with which gRPC itself has failed to read a request or send a response.
+// FromNativeStatus assigns a reason to the status with which gRPC itself has failed to read a request or send a
+// response.
 func FromNativeStatus(st *status.Status) *reason.Error {
 	e := &reason.Error{Message: st.Message()}
 	switch st.Code() {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -9,7 +10,6 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -69,7 +69,7 @@ func (s *Service) Settle(ctx context.Context, req *streamhousev1.SettleRequest) 
 		if err := st.err(); err != nil && !counted && !hasReason(err, reason.AlreadySettled) {
 			topic, _, _ := view.PartitionName(st.GetPartitionId())
 			s.broker.CountConsumeError(topic, name, err)
-			auth.CountFailure(ctx, auth.FailureOf(ctx, err, topic, name)) // The request itself succeeds.
+			s.auth.ReportError(ctx, s.log, slog.LevelDebug, err, topic, name, nil) // The listener sees a success.
 			counted = true
 		}
 	}

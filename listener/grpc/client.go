@@ -41,7 +41,8 @@ func (a *admission) count(ctx context.Context, err error) {
 	}
 }
 
-// useGroup is a grpc.UnaryServerInterceptor that lists a group for the clients that read, commit or send heartbeats in it.
+// useGroup is a grpc.UnaryServerInterceptor that lists a group for the clients that read, commit or send heartbeats in
+// it.
 func useGroup(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	res, err := handler(ctx, req)
 	if err == nil && (isConsumer(info.FullMethod) || info.FullMethod == streamhousev1.StreamHouseService_GroupHeartbeat_FullMethodName) {

@@ -77,7 +77,8 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	g := grpcserver.NewGuard(grpcserver.Config{
 		Name: "rpc", Callers: "clients", MaxInflightBytes: cfg.MaxInflightBytes, MaxRequestBytes: cfg.MaxRequestBytes,
-		Deadline: routing.DefaultDeadline, LargeResponses: largeResponseMethods(), Auth: cfg.Broker.Auth(), Logger: cfg.Logger, Registerer: cfg.Registerer,
+		Deadline: routing.DefaultDeadline, LargeResponses: largeResponseMethods(), Auth: cfg.Broker.Auth(),
+		Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	counter := &errorCounter{broker: cfg.Broker}
 	own := clusterCheck{id: cfg.ClusterID, auth: cfg.Broker.Auth()}

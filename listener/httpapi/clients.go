@@ -41,7 +41,7 @@ type Client struct {
 type ClientTotals struct {
 	Requests       int64 `json:"requests" doc:"All requests."`
 	Errors         int64 `json:"errors" doc:"The requests that failed."`
-	WrittenBytes   int64 `json:"written_bytes" doc:"The bytes written, including retries."`
+	WrittenBytes   int64 `json:"written_bytes" doc:"The bytes of keys, values and headers in acknowledged writes."`
 	WrittenRecords int64 `json:"written_records" doc:"The records written."`
 	WrittenBatches int64 `json:"written_batches" doc:"The batches written."`
 	ReadBytes      int64 `json:"read_bytes" doc:"The bytes read, including the deliveries of queues."`

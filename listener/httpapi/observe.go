@@ -40,8 +40,8 @@ func (x *exchange) observe(ctx context.Context, span trace.Span, took time.Durat
 	x.report(ctx, took, err)
 }
 
-// report adds the outcome of a request to its client's row and to the log. The log omits the query, which can contain the
-// data that a user searches for.
+// report adds the outcome of a request to its client's row and to the log. The log omits the query, which can contain
+// the data that a user searches for.
 func (x *exchange) report(ctx context.Context, took time.Duration, err error) {
 	topic, group := x.r.PathValue("topic"), cmp.Or(x.r.PathValue("group"), x.r.PathValue("queue"))
 	details := func() []slog.Attr {

@@ -18,9 +18,9 @@ const (
 
 // connClient caches the row in which the requests of a connection count. Only the reader uses it.
 //
-// A client reveals itself in steps: its id with the first request, its software with ApiVersions, and its user with SASL.
-// The requests of this handshake count only once the last step is known, or every client would also appear as an anonymous
-// one. A connection that ends during the handshake therefore counts only if its login has failed.
+// A client reveals itself in steps: its id with the first request, its software with ApiVersions, and its user with
+// SASL. The requests of this handshake count only once the last step is known, or every client would also appear as an
+// anonymous one. A connection that ends during the handshake therefore counts only if its login has failed.
 type connClient struct {
 	auth.Client
 
@@ -125,6 +125,8 @@ func (c *conn) reportUnadmitted(ctx context.Context, err error) {
 	if f.Kind == auth.Rejection { // Admission checks only the credentials.
 		c.client.uncounted++
 		auth.SetClient(ctx, c.client.Client, c.countFailedLogin())
+	} else {
+		auth.ClientRow(ctx).CountRequest()
 	}
 	c.server.auth.ReportFailure(ctx, c.server.log, slog.LevelDebug, f, nil)
 }

@@ -68,8 +68,8 @@ func (c *requestContext) respondUnlessStale(res kmsg.Response, id string, err er
 // the only one for which KafkaJS repeats the request.
 func (c *requestContext) challenge(res *kmsg.TxnOffsetCommitResponse) kmsg.Response {
 	c.producer.challenged = time.Now()
-	c.explained = failure{auth.Failure{Kind: auth.Routine, Reason: codeName(codeUnknownTopicOrPartition), Message: txn.ErrStaleConnection.Error()},
-		codeUnknownTopicOrPartition, -1}
+	routine := auth.Failure{Kind: auth.Routine, Reason: codeName(codeUnknownTopicOrPartition), Message: txn.ErrStaleConnection.Error()}
+	c.explained = failure{routine, codeUnknownTopicOrPartition, -1}
 	for _, t := range res.Topics {
 		for i := range t.Partitions {
 			t.Partitions[i].ErrorCode = codeUnknownTopicOrPartition

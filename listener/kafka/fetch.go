@@ -136,7 +136,9 @@ func (c *requestContext) zoneRouting(view *fsm.View, rack string) (inZone bool, 
 }
 
 // fillResponse copies the results of reads into the response, and returns the total size of their records.
-func (c *requestContext) fillResponse(ctx context.Context, req *kmsg.FetchRequest, res *fetchResponse, reads []fetch.PartitionRead, indexes [][2]int) int {
+func (c *requestContext) fillResponse(
+	ctx context.Context, req *kmsg.FetchRequest, res *fetchResponse, reads []fetch.PartitionRead, indexes [][2]int,
+) int {
 	bytes := 0
 	var leaders leaderHints
 	var nodes map[string]endpoint

@@ -292,7 +292,9 @@ func (s *Server) ServeForwarded(ctx context.Context, r routing.KafkaRequest) ([]
 	id := &identity{caller: auth.ForwardedCaller(r.User, r.Host)}
 	ctx = auth.WithRules(ctx, id.caller, auth.Kafka+kmsg.NameForKey(r.Key), a.rules)
 	auth.SetClient(ctx, auth.Client{Protocol: clients.Kafka, ID: r.ClientID}, nil)
-	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id, forwardedAdmin: r.FromAdminClient, req: req}
+	c := &requestContext{
+		Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id, forwardedAdmin: r.FromAdminClient, req: req,
+	}
 	res, err := c.handleAsCoordinator(ctx, slot, a, req)
 	if err != nil {
 		return nil, err

@@ -38,11 +38,11 @@ var codeReasons = map[int16]reason.Reason{
 // kindOf classifies an error code in the response to this request.
 func (c *requestContext) kindOf(code int16) auth.FailureKind {
 	switch code {
-	case codeNotLeader, codeLeaderNotAvailable, codeReplicaNotAvailable, codeNotCoordinator, codeCoordinatorLoading, codeCoordinatorNotAvailable,
-		codeNotController, codeFencedLeaderEpoch, codeUnknownLeaderEpoch, codeOffsetNotAvailable, codeRebalanceInProgress, codeMemberIDRequired,
-		codeStaleMemberEpoch, codeConcurrentTransactions, codeUnstableOffsetCommit, codeOperationNotAttempted, codeFetchSessionNotFound,
-		codeInvalidSessionEpoch, codeFetchSessionTopicID, codeShareSessionNotFound, codeInvalidShareSessionEpoch, codeTopicExists,
-		codeElectionNotNeeded, codeNoReassignmentInProgress:
+	case codeNotLeader, codeLeaderNotAvailable, codeReplicaNotAvailable, codeNotCoordinator, codeCoordinatorLoading,
+		codeCoordinatorNotAvailable, codeNotController, codeFencedLeaderEpoch, codeUnknownLeaderEpoch, codeOffsetNotAvailable,
+		codeRebalanceInProgress, codeMemberIDRequired, codeStaleMemberEpoch, codeConcurrentTransactions, codeUnstableOffsetCommit,
+		codeOperationNotAttempted, codeFetchSessionNotFound, codeInvalidSessionEpoch, codeFetchSessionTopicID, codeShareSessionNotFound,
+		codeInvalidShareSessionEpoch, codeTopicExists, codeElectionNotNeeded, codeNoReassignmentInProgress:
 		return auth.Routine
 	case codeUnknownTopicOrPartition, codeUnknownTopicID, codeResourceNotFound, codeTransactionalIDNotFound, codeUnknownMember,
 		codeIllegalGeneration, codeFencedMemberEpoch:
@@ -64,8 +64,8 @@ func (c *requestContext) kindOf(code int16) auth.FailureKind {
 	return auth.Rejection
 }
 
-// explain gives the log the error behind a code. A handler needs it only if its response lacks the message or the reason.
-// partition may be -1.
+// explain gives the log the error behind a code. A handler needs it only if its response lacks the message or the
+// reason. partition may be -1.
 func (c *requestContext) explain(ctx context.Context, code int16, err error, topic string, partition int32) {
 	if err == nil || code == 0 {
 		return
@@ -122,8 +122,8 @@ func (c *requestContext) topicName(name string, id [16]byte) string {
 	return name
 }
 
-// begin counts a request, and starts to measure it if the log needs that. It checks the level for each request, because an
-// administrator can change it while the node runs.
+// begin counts a request, and starts to measure it if the log needs that. It checks the level for each request, because
+// an administrator can change it while the node runs.
 func (c *requestContext) begin(ctx context.Context) {
 	c.count(ctx)
 	if c.log.Enabled(ctx, slog.LevelDebug) {
@@ -220,8 +220,8 @@ func memberGroup(req kmsg.Request) (name string, ok bool) {
 	}
 }
 
-// soughtGroup returns the first group whose coordinator a request looks for. That is where a consumer without permission
-// for its group fails.
+// soughtGroup returns the first group whose coordinator a request looks for. That is where a consumer without
+// permission for its group fails.
 func soughtGroup(req kmsg.Request) string {
 	r, ok := req.(*kmsg.FindCoordinatorRequest)
 	switch {

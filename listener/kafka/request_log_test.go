@@ -16,6 +16,10 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clients"
+	"github.com/streamhouse/streamhouse/internal/cputime"
+	"github.com/streamhouse/streamhouse/internal/lru"
 )
 
 // client returns the client that roundTrip sends its requests as.
@@ -86,7 +90,8 @@ func TestRoutineCodesAreNotErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPipeFixture(t)
 		c := f.connect(t, false)
-		missing := roundTrip(t, c, &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: new("missing")}}}, &kmsg.MetadataResponse{})
+		probe := &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: new("missing")}}}
+		missing := roundTrip(t, c, probe, &kmsg.MetadataResponse{})
 		require.Equal(t, codeUnknownTopicOrPartition, missing.Topics[0].ErrorCode)
 		join := &kmsg.JoinGroupRequest{
 			Version: 5, Group: "g", SessionTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
@@ -172,4 +177,21 @@ func TestCountingAllocatesNothing(t *testing.T) {
 		}), kmsg.NameForKey(req.Key()))
 	}
 	require.EqualValues(t, 3*101, f.client().GetTotals().GetRequests())
+}
+
+type emptyMetadata struct{ auth.Metadata }
+
+func (emptyMetadata) View() *fsm.View { return fsm.New().View() }
+
+func BenchmarkCountWrite(b *testing.B) {
+	s := &Server{log: slog.New(slog.DiscardHandler), software: lru.New[softwareKey, string]()}
+	s.auth = auth.New(auth.Config{Metadata: emptyMetadata{}, Clients: clients.New(clients.Config{})})
+	c, res := newConn(s, nil, "kafka", nil), &kmsg.ProduceResponse{}
+	rc := &requestContext{Server: s, conn: c, id: &c.id, clientID: "c", req: produceRequest("v"), rules: apis()[kmsg.Produce].rules}
+	ctx := auth.WithRules(b.Context(), auth.Caller{}, "kafka/Produce", rc.rules)
+	cputime.Bench(b, 1, func() {
+		rc.begin(ctx)
+		auth.ClientRow(ctx).CountWrite("t", 1, 1, 1)
+		rc.report(ctx, res)
+	})
 }
