@@ -46,12 +46,19 @@ type groupRun struct {
 func groupScenario(suffix string, scenario func(*groupRun)) func(*testing.T, peer) any {
 	return func(t *testing.T, p peer) any {
 		t.Helper()
-		g := &groupRun{peer: p, t: t, group: p.name + suffix, observed: make(map[string]any)}
-		g.coordinator = coordinatorOf(t, p.addr, g.group)
-		g.awaitTopic(p.name + "-right") // this topic is created last
+		g := p.newGroupRun(t, suffix, p.name+"-right") // this topic is created last
 		scenario(g)
 		return g.observed
 	}
+}
+
+// newGroupRun starts a scenario once the group's coordinator knows the topic.
+func (p peer) newGroupRun(t *testing.T, suffix, topic string) *groupRun {
+	t.Helper()
+	g := &groupRun{peer: p, t: t, group: p.name + suffix, observed: make(map[string]any)}
+	g.coordinator = coordinatorOf(t, p.addr, g.group)
+	g.awaitTopic(topic)
+	return g
 }
 
 // awaitTopic waits until the coordinator knows a topic.

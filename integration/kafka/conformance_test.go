@@ -164,6 +164,7 @@ func TestConformance(t *testing.T) {
 		{"produce", produceExchanges},
 		{"fetch", fetchExchanges},
 		{"groups", groupExchanges},
+		{"migration", migrationExchanges},
 		{"transactions", transactionExchanges},
 		{"share-groups", shareGroupExchanges},
 		{"topics", topicExchanges},
