@@ -53,8 +53,8 @@ FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && e
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 4
 DEV_ARGS     ?=
-# Restricts make bench-compare to some parts, separated by |: Everyday, Sustained, Failover, JetStream, Kafka, Alone,
-# Deployed or Transactions.
+# Restricts make bench-compare to some parts, separated by |: Everyday, Sustained, Failover, Migration, JetStream, Kafka,
+# Alone, Deployed or Transactions.
 # Those of make bench-history are Size, Merges, Reads, Recovery, Housekeeping and Deletion.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 # Those of make bench-sick-node are Recovery, Throughput, Stability, Replays and Saturation.
@@ -187,7 +187,7 @@ COMPARED_SERVERS = $(if $(filter-out Everyday Failover,$(or $(subst |, ,$(PART))
 # would start a new pattern at a bare |.
 bench-compare: $(SERVERS) $(COMPARED_SERVERS) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn python3
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Everyday Sustained Failover Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Everyday Sustained Failover Migration Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-first-record: build ## Compare the start and the idle memory of one node with Apache Kafka's, and publish the results
 	@tools/kafkaclients.sh java mvn

@@ -46,6 +46,10 @@ func BenchmarkCompare(b *testing.B) {
 	if ok := b.Run("Failover", compareFailover); ok && pages != nil {
 		pages.publish(b, failoverSection, report.results[firstFailover:], apacheKafka, "librdkafka "+librdkafkaVersion)
 	}
+	firstMigration := len(report.results)
+	if ok := b.Run("Migration", compareMigrationPauses); ok && pages != nil {
+		pages.publish(b, section{resultsPage, "migration", "make bench-compare PART=Migration"}, report.results[firstMigration:], apacheKafka)
+	}
 	first := len(report.results)
 	b.Run("JetStream/sync=always", func(b *testing.B) { compareWithJetStream(b, "always") })
 	b.Run("JetStream/sync=default", func(b *testing.B) { compareWithJetStream(b, "") })
