@@ -116,7 +116,7 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	// These need a million segments, or a page that has lost both copies. history_test.yml covers the rules, and the tests
 	// in shard/history and broker/scrub their metrics.
 	covered = append(covered, "ManifestLarge", "CompactionBlocked", "PageLost")
-	// The timers of findings are not scaled. clients_test.yml covers the rule, and the tests in internal/clients its metric.
+	// The timers of findings are not scaled. clients_test.yml covers the rule, and internal/clients tests its metric.
 	covered = append(covered, "ClientMisbehaving")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
