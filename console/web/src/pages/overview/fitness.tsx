@@ -39,9 +39,10 @@ function limitsOf(node: Node): string[] {
   const f = fitnessOf(node);
   const limits = cordoned ? [`${id} is cordoned, so leaders are kept off it.`] : [];
   if (node.busy) {
-    limits.push(
-      `${id} is busy: ${node.busy}.${node.busiest_topic ? ` Its busiest topic is ${node.busiest_topic}.` : ""}`,
-    );
+    const topic = node.busiest_topic ? ` Its busiest topic is ${node.busiest_topic}.` : "";
+    const user = node.heaviest_client_user ? ` of user ${node.heaviest_client_user}` : "";
+    const client = node.heaviest_client ? ` Its heaviest client is ${node.heaviest_client}${user}.` : "";
+    limits.push(`${id} is busy: ${node.busy}.${topic}${client}`);
   }
   if (f.state === "waiting" || f.state === "on_trial") {
     const receives = f.state === "waiting" || cordoned ? "no leaderships yet" : "one leadership at a time";
