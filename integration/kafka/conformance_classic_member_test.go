@@ -174,13 +174,12 @@ func (g *groupRun) describeClassic() kmsg.DescribeGroupsResponseGroup {
 }
 
 // assignEvenly completes a rebalance of a classic group that the first member leads.
-func (g *groupRun) assignEvenly(userData []byte, members ...*classicMember) {
+func (g *groupRun) assignEvenly(members ...*classicMember) {
 	partitions := slices.Collect(slices.Chunk([]int32{0, 1, 2, 3, 4, 5}, migrationPartitions/len(members)))
 	var assignments []kmsg.SyncGroupRequestGroupAssignment
 	for i, m := range members {
-		assignment := kmsg.ConsumerMemberAssignment{
-			Version: 3, Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.name, Partitions: partitions[i]}}, UserData: userData,
-		}
+		topic := kmsg.ConsumerMemberAssignmentTopic{Topic: g.name, Partitions: partitions[i]}
+		assignment := kmsg.ConsumerMemberAssignment{Version: 3, Topics: []kmsg.ConsumerMemberAssignmentTopic{topic}}
 		assignments = append(assignments, kmsg.SyncGroupRequestGroupAssignment{
 			MemberID: m.request.MemberID, MemberAssignment: assignment.AppendTo(nil),
 		})
@@ -194,5 +193,5 @@ func (g *groupRun) assignEvenly(userData []byte, members ...*classicMember) {
 // formClassic makes the members form a stable classic group.
 func (g *groupRun) formClassic(members ...*classicMember) {
 	g.formGeneration(members...)
-	g.assignEvenly(nil, members...)
+	g.assignEvenly(members...)
 }

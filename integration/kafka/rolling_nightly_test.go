@@ -3,6 +3,7 @@
 package kafka_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,37 +13,60 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness/rolling"
 )
 
-var rollingVariants = []struct {
-	name                string
-	cooperative, static bool
-}{{"eager", false, false}, {"cooperative", true, false}, {"eager-static", false, true}, {"cooperative-static", true, true}}
+// rollingCase is a combination of a library, an assignor and a kind of membership.
+type rollingCase struct {
+	name    string
+	classic rolling.Member
+	static  bool
+	// unconvertible is set for the cooperative assignor of librdkafka, which puts user data into the assignment of a
+	// member that has had partitions.
+	unconvertible bool
+}
 
-func rollingLibraries(t *testing.T) map[string]rolling.Library {
+func rollingCases(t *testing.T) (cases []rollingCase) {
 	t.Helper()
-	return map[string]rolling.Library{"java": rolling.Java(t), "librdkafka": rolling.Librdkafka(t), "franz-go": rolling.FranzGo}
+	libraries := map[string]rolling.Library{"java": rolling.Java(t), "librdkafka": rolling.Librdkafka(t), "franz-go": rolling.FranzGo}
+	for name, library := range libraries {
+		for assignor, cooperative := range map[string]bool{"eager": false, "cooperative": true} {
+			for membership, static := range map[string]bool{"dynamic": false, "static": true} {
+				cases = append(cases, rollingCase{
+					name: name + "-" + assignor + "-" + membership, static: static, unconvertible: name == "librdkafka" && cooperative,
+					classic: rolling.Member{Library: library, Classic: true, Cooperative: cooperative},
+				})
+			}
+		}
+	}
+	return cases
+}
+
+func convertibleCases(t *testing.T) []rollingCase {
+	t.Helper()
+	return slices.DeleteFunc(rollingCases(t), func(rc rollingCase) bool { return rc.unconvertible })
+}
+
+func (rc rollingCase) start(t *testing.T, addrs []string) *rolling.Group {
+	t.Helper()
+	return rolling.Start(t, rolling.Config{Addrs: addrs, Name: rc.name, Static: rc.static, Heartbeat: rollingHeartbeat})
 }
 
 // Each library rolls a group to the protocol of KIP-848 and back. Apache Kafka passes the same test.
 func TestRollingMatrix(t *testing.T) {
-	for _, server := range []struct {
-		name  string
-		start func(*testing.T) []string
-	}{{"kafka", startKafkaForRolling}, {"streamhouse", func(t *testing.T) []string { return startCluster(t).addrs }}} {
-		t.Run(server.name, func(t *testing.T) {
-			addrs := server.start(t)
-			for name, library := range rollingLibraries(t) {
-				for _, v := range rollingVariants {
-					t.Run(name+"-"+v.name, func(t *testing.T) {
-						t.Parallel()
-						g := rolling.Start(t, rolling.Config{Addrs: addrs, Name: name + "-" + v.name, Static: v.static, Heartbeat: rollingHeartbeat})
-						classic, consumer := rolling.Member{Library: library, Classic: true, Cooperative: v.cooperative}, rolling.Member{Library: library}
-						if name == "librdkafka" && v.cooperative {
-							rollCooperativeLibrdkafka(t, g, classic, consumer, v.static)
-						} else {
-							rollAndRollBack(t, g, classic, consumer, nil)
-						}
-					})
-				}
+	t.Run("kafka", func(t *testing.T) {
+		rollAllCases(t, kafka.StartBrokers(t, kafka.Options{Settings: []string{"group.consumer.min.heartbeat.interval.ms=100"}}).Addrs)
+	})
+	t.Run("streamhouse", func(t *testing.T) { rollAllCases(t, startCluster(t).addrs) })
+}
+
+func rollAllCases(t *testing.T, addrs []string) {
+	t.Helper()
+	for _, rc := range rollingCases(t) {
+		t.Run(rc.name, func(t *testing.T) {
+			t.Parallel()
+			g, consumer := rc.start(t, addrs), rolling.Member{Library: rc.classic.Library}
+			if rc.unconvertible {
+				rollBackOnly(t, g, rc.classic, consumer, rc.static)
+			} else {
+				rollAndRollBack(t, g, rc.classic, consumer, nil)
 			}
 		})
 	}
@@ -52,44 +76,27 @@ func TestRollingMatrix(t *testing.T) {
 func TestRollingMatrixWithGoClient(t *testing.T) {
 	c := startCluster(t)
 	native := rolling.Member{Library: rolling.GoClient(c.Client(client.Config{}))}
-	for name, library := range rollingLibraries(t) {
-		for _, v := range rollingVariants {
-			if name == "librdkafka" && v.cooperative {
-				continue // Such a group cannot be converted.
-			}
-			t.Run(name+"-"+v.name, func(t *testing.T) {
-				t.Parallel()
-				g := rolling.Start(t, rolling.Config{Addrs: c.addrs, Name: name + "-" + v.name, Static: v.static, Heartbeat: rollingHeartbeat})
-				rollAndRollBack(t, g, rolling.Member{Library: library, Classic: true, Cooperative: v.cooperative}, native, nil)
-			})
-		}
+	for _, rc := range convertibleCases(t) {
+		t.Run(rc.name, func(t *testing.T) {
+			t.Parallel()
+			rollAndRollBack(t, rc.start(t, c.addrs), rc.classic, native, nil)
+		})
 	}
 }
 
 // Each library rolls a group while its coordinator changes.
 func TestRollingMatrixWithCoordinatorChanges(t *testing.T) {
-	for name, library := range rollingLibraries(t) {
-		for _, v := range rollingVariants {
-			if name == "librdkafka" && v.cooperative {
-				continue // Such a group cannot be converted.
-			}
-			t.Run(name+"-"+v.name, func(t *testing.T) {
-				t.Parallel()
-				classic := rolling.Member{Library: library, Classic: true, Cooperative: v.cooperative}
-				rollThroughCoordinatorChanges(t, rolling.Config{Static: v.static}, classic)
-			})
-		}
+	for _, rc := range convertibleCases(t) {
+		t.Run(rc.name, func(t *testing.T) {
+			t.Parallel()
+			rollThroughCoordinatorChanges(t, rolling.Config{Static: rc.static}, rc.classic)
+		})
 	}
 }
 
-func startKafkaForRolling(t *testing.T) []string {
-	t.Helper()
-	return kafka.StartBrokers(t, kafka.Options{Settings: []string{"group.consumer.min.heartbeat.interval.ms=100"}}).Addrs
-}
-
-// rollCooperativeLibrdkafka tests only the way back. Once a member has had partitions, the cooperative assignor of
-// librdkafka puts user data into its assignment, and the group cannot be converted.
-func rollCooperativeLibrdkafka(t *testing.T, g *rolling.Group, classic, consumer rolling.Member, static bool) {
+// rollBackOnly rolls a group to the classic protocol. It then checks that the group rejects a member of the other
+// protocol, and keeps running.
+func rollBackOnly(t *testing.T, g *rolling.Group, classic, consumer rolling.Member, static bool) {
 	t.Helper()
 	require.NoError(t, g.Fill(t.Context(), consumer))
 	require.NoError(t, g.Roll(t.Context(), classic, nil))

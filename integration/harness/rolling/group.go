@@ -2,6 +2,7 @@ package rolling
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -247,16 +248,21 @@ func (g *Group) awaitReads(ctx context.Context, condition func(context.Context) 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var violation error
+	fail := func(err error) error {
+		violation = cmp.Or(violation, err)
+		cancel()
+		return err
+	}
 	err := harness.Poll(ctx, func(ctx context.Context) error {
-		if violation = g.readJournal(); violation != nil {
-			return nil
+		if err := g.readJournal(); err != nil {
+			return fail(err)
 		}
 		stored, err := kadm.NewClient(g.client).FetchOffsets(ctx, g.cfg.Name)
 		if err = errors.Join(err, stored.Error()); err != nil {
 			return fmt.Errorf("fetch the offsets: %w", err)
 		}
-		if violation = g.checkStored(stored); violation != nil {
-			return nil
+		if err := g.checkStored(stored); err != nil {
+			return fail(err)
 		}
 		for number, p := range g.history.partitions {
 			if p.next < ends[number] {
@@ -265,7 +271,7 @@ func (g *Group) awaitReads(ctx context.Context, condition func(context.Context) 
 		}
 		return condition(ctx)
 	})
-	return errors.Join(violation, err)
+	return cmp.Or(violation, err)
 }
 
 func (g *Group) readJournal() error {

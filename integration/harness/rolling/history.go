@@ -88,7 +88,8 @@ func (h *history) release(p *partition, member string, lost bool) error {
 	case p.owner:
 		p.owner, p.reading = "", false
 	case p.displaced:
-		if p.displaced = ""; !lost {
+		p.displaced = ""
+		if !lost {
 			return fmt.Errorf("two owners: %s was still in the group when another member got it", member)
 		}
 	}
