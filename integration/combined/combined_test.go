@@ -22,7 +22,8 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // Clients of three libraries write, transact and consume while faults overlap. None of them stalls, and the logs agree
 // with what they were told, both before and after a recovery from the bucket, and on a standby that has mirrored them.
 // Every copied input of an application has an output after its failover, and every job of a queue is accounted for.
-// Topics that are deleted and restored at random keep their records.
+// Topics that are deleted and restored at random keep their records. A consumer group that keeps changing its protocol
+// never has two owners of a partition.
 func TestCombinedFaults(t *testing.T) {
 	s := readSettings(t)
 	t.Logf("seed %d, faults %v for at least %v", s.seed, s.faults, s.duration)
@@ -36,17 +37,22 @@ func TestCombinedFaults(t *testing.T) {
 	}()
 	mirror, queue, deleted := startStandby(w), startJobs(c, s), startUndeletes(c, s)
 	keeping, following := startApplication(c, "keeping", true), startApplication(c, "following", false)
+	mixed := startMixedGroup(c, s)
 	w.awaitProgress()
 	c.awaitCompaction()
 
 	for start := time.Now(); time.Since(start) < s.duration || len(n.missing()) > 0; {
 		require.Less(t, time.Since(start), s.duration+3*timeout, "these faults never took effect: %v", n.missing())
-		n.runRound()
+		n.runRound(mixed.replaceThird)
 		// The next fault would wake a stalled client, so it waits until all clients have caught up.
 		healed := time.Now()
 		w.awaitProgress()
-		n.logf("the clients have caught up after %v", time.Since(healed).Round(100*time.Millisecond))
+		caughtUp := time.Now()
+		require.NoError(t, mixed.AwaitBalance(t.Context()))
+		n.logf("the clients have caught up after %v, and the mixed group after another %v",
+			caughtUp.Sub(healed).Round(100*time.Millisecond), time.Since(caughtUp).Round(100*time.Millisecond))
 	}
+	require.NoError(t, mixed.Finish(t.Context()))
 	queue.park()
 	following.purgeAheadOfOutput()
 	w.finish()

@@ -11,6 +11,9 @@
 // An operator deletes, recreates, restores and replaces further topics under a running producer, a consumer group and a
 // queue. One of them expires, and another is restored after the recovery. That workload is in package trash.
 //
+// One consumer group has members of both protocols, and is converted in both directions immediately before each outage.
+// Package rolling checks that none of its partitions has two owners.
+//
 // # Settings
 //
 //	STREAMHOUSE_COMBINED_DURATION  how long to inject faults, such as 30m; each kind occurs at least once in any case

@@ -94,8 +94,9 @@ func (n *nemesis) choose(faults []string) string {
 	return faults[i%len(faults)]
 }
 
-// runRound injects faults for 6 to 9 seconds, and waits until the cluster has recovered from them.
-func (n *nemesis) runRound() {
+// runRound injects faults for 6 to 9 seconds, and waits until the cluster has recovered from them. It calls
+// beforeOutage immediately before a node may become unavailable.
+func (n *nemesis) runRound(beforeOutage func()) {
 	finishChange := n.startChange()
 	ctx, stopMoving := context.WithCancel(n.t.Context())
 	var (
@@ -109,6 +110,7 @@ func (n *nemesis) runRound() {
 		mover.Go(func() { moves = n.movePartitions(ctx, rand.New(rand.NewPCG(seed, 0)), shards) })
 	}
 	n.holdStoreFault()
+	beforeOutage()
 	heal := n.startOutage()
 	n.holdStoreFault()
 	n.holdStoreFault()
