@@ -12,7 +12,9 @@ import (
 
 func TestListClients(t *testing.T) {
 	table := clients.New(clients.Config{})
-	f := newFixture(t, func(c *backendConfig) { c.Auth = auth.New(auth.Config{Metadata: c.Metadata.(auth.Metadata), Clients: table}) })
+	f := newFixture(t, func(c *backendConfig) {
+		c.Auth = auth.New(auth.Config{Metadata: c.Metadata.(auth.Metadata), Clients: table})
+	})
 	f.Peers["n3"].Down = true
 	writer := table.Resolve(clients.Key{User: "shop", Name: "writer-1", Host: "10.0.0.1", Protocol: clients.Kafka, Software: "java 4"})
 	writer.CountWrite("t", 900, 3, 2)
