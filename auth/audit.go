@@ -25,17 +25,24 @@ type audit struct {
 	series       changeSeries
 
 	mu      sync.Mutex
-	repeats map[auditLine]int // number of repeats since the last flush; guarded by mu
-	dropped int               // denials omitted because of maxAuditLines; guarded by mu
+	repeats map[auditLine]repeats // guarded by mu
+	dropped int                   // denials omitted because of maxAuditLines; guarded by mu
 }
 
-type auditLine struct{ decision, user, host, clientID, method, operation, resource, acl, cause string }
+// auditLine identifies a denial. It omits the client id, because an application may have a new one for each request.
+type auditLine struct{ decision, user, host, method, operation, resource, acl, cause string }
+
+// repeats holds the repeats of a denial since the last flush.
+type repeats struct {
+	count    int
+	clientID string // that of the latest repeat
+}
 
 func newAudit(cfg Config) *audit {
 	log := cmp.Or(cfg.Audit, slog.New(slog.DiscardHandler))
 	return &audit{
 		log: log.With("logger", "audit"), changes: cmp.Or(cfg.AuditChanges, log).With("logger", "audit"),
-		outputErr: cfg.AuditErr, repeats: make(map[auditLine]int),
+		outputErr: cfg.AuditErr, repeats: make(map[auditLine]repeats),
 	}
 }
 
@@ -62,7 +69,6 @@ func (a *audit) checkWritable(ctx context.Context) error {
 
 func (a *audit) logDenial(ctx context.Context, c *call, d *denial) {
 	l := auditLine{decision: "denied", user: d.user, host: c.host, method: fmt.Sprintf("%.128s", c.method), cause: d.err.Error()}
-	l.clientID = clip(c.client.ID, maxClientIDBytes)
 	if !d.enforced {
 		l.decision = "would deny"
 	}
@@ -72,51 +78,51 @@ func (a *audit) logDenial(ctx context.Context, c *call, d *denial) {
 	if d.acl != nil {
 		l.acl = d.acl.String()
 	}
-	if a.shouldLog(&l) {
-		a.write(ctx, &l, 1)
+	if clientID := clip(c.client.ID, maxClientIDBytes); a.shouldLog(&l, clientID) {
+		a.write(ctx, &l, clientID, 1)
 	}
 }
 
 // shouldLog reports whether a line should be logged now. If not, it counts the line for the next flush.
-func (a *audit) shouldLog(l *auditLine) bool {
+func (a *audit) shouldLog(l *auditLine, clientID string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch _, seen := a.repeats[*l]; {
+	switch r, seen := a.repeats[*l]; {
 	case seen:
-		a.repeats[*l]++
+		a.repeats[*l] = repeats{r.count + 1, clientID}
 	case len(a.repeats) >= maxAuditLines:
 		a.dropped++
 	default:
-		a.repeats[*l] = 0
+		a.repeats[*l] = repeats{}
 		return true
 	}
 	return false
 }
 
-func (a *audit) write(ctx context.Context, l *auditLine, count int) {
+func (a *audit) write(ctx context.Context, l *auditLine, clientID string, count int) {
 	attrs := []any{
 		"decision", l.decision, "user", l.user, "host", l.host, "method", l.method,
 		"operation", l.operation, "resource", l.resource, "acl", l.acl, "cause", l.cause, "count", count,
 	}
-	if l.clientID != "" {
-		attrs = append(attrs, "client_id", l.clientID)
+	if clientID != "" {
+		attrs = append(attrs, "client_id", clientID)
 	}
 	a.log.WarnContext(ctx, "access", attrs...)
 }
 
 func (a *audit) flush(ctx context.Context) {
 	a.mu.Lock()
-	repeats, dropped := a.repeats, a.dropped
-	a.repeats, a.dropped = make(map[auditLine]int), 0
-	for l, n := range repeats {
-		if n > 0 { // the denial is still recurring, so keep logging it once per flush
-			a.repeats[l] = 0
+	all, dropped := a.repeats, a.dropped
+	a.repeats, a.dropped = make(map[auditLine]repeats), 0
+	for l, r := range all {
+		if r.count > 0 { // the denial is still recurring, so keep logging it once per flush
+			a.repeats[l] = repeats{}
 		}
 	}
 	a.mu.Unlock()
-	for l, n := range repeats {
-		if n > 0 {
-			a.write(ctx, &l, n)
+	for l, r := range all {
+		if r.count > 0 {
+			a.write(ctx, &l, r.clientID, r.count)
 		}
 	}
 	if dropped > 0 {

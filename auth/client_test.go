@@ -165,6 +165,20 @@ func TestAuditedFailuresAreNotLoggedTwice(t *testing.T) {
 	require.Empty(t, f.lines())
 }
 
+func TestNewClientIDsDoNotMultiplyADenial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newRejectionFixture(t)
+		for i := range 20 {
+			f.fail("h", fmt.Sprint("producer-", i), "secret", func(ctx context.Context) error {
+				return f.Authorize(ctx, access.Write, access.Topic("secret"))
+			})
+		}
+		f.audit.flush(t.Context())
+		require.Equal(t, 2, strings.Count(f.log.String(), "msg=access"))
+		require.Contains(t, f.log.String(), "count=19 client_id=producer-19")
+	})
+}
+
 func TestOnlyRejectionsAreTheClientsFault(t *testing.T) {
 	write, describe := WithCall(t.Context(), Caller{}, servicePrefix+"Produce"), WithCall(t.Context(), Caller{}, servicePrefix+"GetTopic")
 	kind := func(ctx context.Context, err error) FailureKind { return FailureOf(ctx, err, "", "").Kind }
