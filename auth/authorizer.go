@@ -179,6 +179,7 @@ func (a *Authorizer) reportDenial(ctx context.Context, c *call, d *denial) error
 	if !d.enforced {
 		return nil
 	}
+	c.denialAudited.Store(true)
 	return d.err
 }
 

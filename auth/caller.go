@@ -137,8 +137,8 @@ type call struct {
 	rules  Method
 	client Client
 	row    *clients.Row
-	// failureAudited is set once the audit log has a line about a change of this request that has failed.
-	failureAudited atomic.Bool
+	// denialAudited and failureAudited are set once the audit log has a denial or a failed change of this request.
+	denialAudited, failureAudited atomic.Bool
 	// lastRefresh is the result of the latest metadata refresh. It is reused, so that a request for many resources
 	// needs only one refresh.
 	lastRefresh atomic.Pointer[refreshResult]

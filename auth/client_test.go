@@ -157,12 +157,17 @@ func TestAuditedFailuresAreNotLoggedTwice(t *testing.T) {
 	f := newRejectionFixture(t)
 	f.fail("h", "export", "secret", func(ctx context.Context) error { return f.Authorize(ctx, access.Write, access.Topic("secret")) })
 	require.Regexp(t, `msg=access .*user=alice .*secret.* client_id=export`, f.log.String())
-	f.reject("h", "export", "", reason.PermissionDenied) // Admission rejects a retry before its topic is read.
+	f.fail("h", "export", "", func(ctx context.Context) error { // Admission rejects a retry before its topic is read.
+		return f.Authorize(ctx, access.Write, access.Topic("secret"))
+	})
 	require.Equal(t, "secret", brokertest.ListClients(f.Clients())["export@alice"].GetLastError().GetTopic())
 
 	f.fail("h", "export", "t", func(ctx context.Context) error { return f.AuditChange(ctx, reason.Invalid("config", "no"), "alter t") })
 	require.Contains(t, f.log.String(), "config: no")
 	require.Empty(t, f.lines())
+
+	f.reject("h", "browser", "", reason.PermissionDenied)
+	require.Len(t, f.lines(), 1, "the audit log lacks a denial that no ACL has decided")
 }
 
 func TestNewClientIDsDoNotMultiplyADenial(t *testing.T) {

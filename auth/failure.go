@@ -90,8 +90,7 @@ func CountFailure(ctx context.Context, f Failure) {
 func (a *Authorizer) ReportFailure(ctx context.Context, log *slog.Logger, level slog.Level, f Failure, details func() []slog.Attr) {
 	CountFailure(ctx, f)
 	c := callOf(ctx)
-	audited := f.Reason == reason.PermissionDenied.String() || f.Reason == reason.Unauthenticated.String() || c.failureAudited.Load()
-	limited := f.Kind == Rejection && !audited
+	limited := f.Kind == Rejection && !c.audited(f.Reason)
 	if limited {
 		level = max(level, slog.LevelInfo)
 	}
@@ -110,6 +109,13 @@ func (a *Authorizer) ReportFailure(ctx context.Context, log *slog.Logger, level 
 	case log.Enabled(ctx, slog.LevelDebug), a.rejections.add(c.row, f.Reason, line): // The debug level shows every request.
 		line.write(ctx, 0)
 	}
+}
+
+// audited reports whether the audit log has the request's failure. It lacks the denials that no ACL has decided, such
+// as that of an unknown HTTP host name.
+func (c *call) audited(why string) bool {
+	return c.failureAudited.Load() || why == reason.Unauthenticated.String() ||
+		why == reason.PermissionDenied.String() && c.denialAudited.Load()
 }
 
 // ReportError is ReportFailure for the result of FailureOf.
