@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,10 +11,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/clients"
 )
 
-// maxSoftwareCacheBytes limits Server.software, and softwareEntryBytes is the size of an entry without its strings.
 const (
+	// maxSoftwareCacheBytes limits Server.software, and softwareEntryBytes is the size of an entry without its strings.
 	maxSoftwareCacheBytes = 256 << 10
 	softwareEntryBytes    = 160
+	// maxSoftwareBytes limits the name and the version that a connection keeps. Each may be as large as a request.
+	maxSoftwareBytes = 120
 )
 
 // connClient caches the row in which the requests of a connection count. Only the reader uses it.
@@ -65,7 +68,7 @@ func (c *requestContext) countHandshake(ctx context.Context, res kmsg.Response) 
 		}
 		client.negotiated = true
 		if req, ok := c.req.(*kmsg.ApiVersionsRequest); ok && req.Version >= 3 {
-			client.Software = req.ClientSoftwareName + " " + req.ClientSoftwareVersion
+			client.Software = fmt.Sprintf("%.*s %.*s", maxSoftwareBytes, req.ClientSoftwareName, maxSoftwareBytes, req.ClientSoftwareVersion)
 			key := softwareKey{c.host, client.ID}
 			if bytes := softwareEntryBytes + len(client.ID) + len(client.Software); bytes < maxSoftwareCacheBytes/100 {
 				c.software.Remove(key)

@@ -145,6 +145,15 @@ func TestSoftwareIsKnownOnEveryConnection(t *testing.T) {
 	require.Equal(t, []int64{3, 2}, []int64{f.client().GetTotals().GetRequests(), f.client().GetTotals().GetNewConnections()})
 }
 
+func TestConnectionKeepsLittleOfItsSoftware(t *testing.T) {
+	f := newFixture(t)
+	c, long := newConn(f.Server, nil, "kafka", nil), strings.Repeat("x", 1<<20)
+	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long, ClientSoftwareVersion: long}
+	rc := &requestContext{Server: f.Server, conn: c, id: &c.id, req: req}
+	rc.countHandshake(t.Context(), &kmsg.ApiVersionsResponse{})
+	require.Len(t, c.client.Software, 2*maxSoftwareBytes+1)
+}
+
 func TestShareFetchCountsAsARead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newShareFixture(t, nil)
