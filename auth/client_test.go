@@ -139,6 +139,20 @@ func TestRejectionLogIsLimited(t *testing.T) {
 	require.Contains(t, f.requests.String(), `omitted some from the log" count=10`)
 }
 
+func TestCauseIsLoggedIfItAddsToTheMessage(t *testing.T) {
+	f, long := newRejectionFixture(t), errors.New(strings.Repeat("x", 32<<10))
+	line := func(err error) string {
+		f.fail("h", "c", "t", func(context.Context) error { return err })
+		return f.lines()[0]
+	}
+	require.NotContains(t, line(reason.Sentinel(reason.CorruptBatch, "no")), "cause=")
+	require.Regexp(t, `cause=x{1000}x{24}\[\.\.\.\]`, line(&reason.Error{Reason: reason.InvalidField, Message: "no", Cause: long}))
+
+	panicked := &reason.Error{Reason: reason.Internal, Message: "see the log", Cause: long}
+	f.ReportError(f.root(), slog.New(slog.NewTextHandler(&f.requests, nil)), slog.LevelError, panicked, "", "", nil)
+	require.Contains(t, f.requests.String(), "cause="+long.Error())
+}
+
 func TestRunLogsTheSuppressedRejections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newRejectionFixture(t)

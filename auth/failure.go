@@ -37,13 +37,16 @@ type Failure struct {
 	Topic, Group string
 
 	field string // the invalid field of the request, or empty
+	cause error  // may be nil
 	quota bool
 }
 
 // FailureOf describes the error of the request in ctx.
 func FailureOf(ctx context.Context, err error, topic, group string) Failure {
 	e := reason.Of(err)
-	f := Failure{Kind: Rejection, Reason: e.Reason.String(), Message: e.Message, Topic: topic, Group: group, field: e.Metadata["field"]}
+	f := Failure{
+		Kind: Rejection, Reason: e.Reason.String(), Message: e.Message, Topic: topic, Group: group, field: e.Metadata["field"], cause: e.Cause,
+	}
 	switch e.Reason {
 	case reason.NotLeader, reason.Moved, reason.ShuttingDown, reason.ConcurrentTransactions, reason.GroupMirrored, reason.DuplicateSequence,
 		reason.AlreadySettled, reason.StaleCommit, reason.TopicExists, reason.QueueExists, reason.UserExists, reason.MirrorExists:
@@ -101,6 +104,13 @@ func (a *Authorizer) ReportFailure(ctx context.Context, log *slog.Logger, level 
 	attrs = append(attrs, slog.String("reason", f.Reason), slog.String("error", clip(f.Message, maxLoggedMessageBytes)))
 	if details != nil {
 		attrs = append(attrs, details()...)
+	}
+	if f.cause != nil && f.cause.Error() != f.Message {
+		cause := f.cause.Error()
+		if f.Kind == Rejection { // The cause of an internal error may be a stack trace, which must stay whole.
+			cause = clip(cause, maxLoggedMessageBytes)
+		}
+		attrs = append(attrs, slog.String("cause", cause))
 	}
 	line := rejectionLine{log, level, attrs}
 	switch {

@@ -63,11 +63,7 @@ func (l *requestLog) reportFailure(ctx context.Context, topic, group string, req
 		level = slog.LevelDebug
 	}
 	l.auth.ReportError(ctx, l.log, level, e, cmp.Or(e.Metadata["topic"], topic), group, func() []slog.Attr {
-		attrs := append(requestAttrs(req), slog.String("code", code.String()))
-		if e.Cause != nil {
-			attrs = append(attrs, slog.String("cause", e.Cause.Error()))
-		}
-		return attrs
+		return append(requestAttrs(req), slog.String("code", code.String()))
 	})
 }
 

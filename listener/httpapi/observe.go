@@ -49,9 +49,6 @@ func (x *exchange) report(ctx context.Context, took time.Duration, err error) {
 		if subject := x.r.PathValue("subject"); subject != "" {
 			attrs = append(attrs, slog.String("subject", grpcserver.TruncateName(subject)))
 		}
-		if e := reason.Of(err); e != nil && e.Cause != nil {
-			attrs = append(attrs, slog.String("cause", e.Cause.Error()))
-		}
 		return attrs
 	}
 	if err == nil {
