@@ -212,6 +212,15 @@ func TestOnlyRejectionsAreTheClientsFault(t *testing.T) {
 	require.Equal(t, Rejection, kind(write, quotaExceeded(access.Quota{Kind: access.Requests}, time.Second)))
 }
 
+func TestLostConditionalWriteIsNotAFault(t *testing.T) {
+	f := newRejectionFixture(t)
+	f.reject("h", "c", "t", reason.InvalidRecord)
+	f.reject("h", "c", "t", reason.OffsetConflict)
+	c := brokertest.ListClients(f.Clients())["c@alice"]
+	require.EqualValues(t, 2, c.GetTotals().GetErrors())
+	require.Equal(t, "INVALID_RECORD", c.GetLastError().GetReason(), "only a fault replaces a recent fault")
+}
+
 func TestRejectedCredentialsCountByHostAlone(t *testing.T) {
 	f := newRejectionFixture(t)
 	ctx := f.as(Caller{host: "h"}.WithHeader("Bearer wrong"))

@@ -38,7 +38,8 @@ type Failure struct {
 
 	field string // the invalid field of the request, or empty
 	cause error  // may be nil
-	quota bool
+	// expected marks a rejection that a correct client meets too. It counts as an error, but not toward a finding.
+	expected bool
 }
 
 // FailureOf describes the error of the request in ctx.
@@ -65,21 +66,22 @@ func FailureOf(ctx context.Context, err error, topic, group string) Failure {
 		reason.TopicPromoting, reason.MirrorSourceFailed, reason.Internal, reason.None:
 		f.Kind = Outage
 	case reason.TooManyInflightBytes:
-		if f.quota = e.Metadata["quota"] != ""; !f.quota {
+		if f.expected = e.Metadata["quota"] != ""; !f.expected { // The throttled time shows a quota.
 			f.Kind = Outage
 		}
+	case reason.OffsetConflict: // Of several conditional writers, all but one lose each round.
+		f.expected = true
 	default:
 	}
 	return f
 }
 
-// CountFailure counts a failed request for its client, unless the failure is routine. Exceeding a quota is not a fault,
-// because the throttled time shows it.
+// CountFailure counts a failed request for its client, unless the failure is routine.
 func CountFailure(ctx context.Context, f Failure) {
 	if f.Kind != Routine {
 		c := callOf(ctx)
 		c.row.CountFailure(clients.Failure{
-			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: f.Kind == Rejection && !f.quota,
+			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: f.Kind == Rejection && !f.expected,
 			Unread: c.rules.OnDataPath() && f.Topic == "" && f.Group == "",
 		})
 	}
