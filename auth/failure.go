@@ -52,12 +52,14 @@ func FailureOf(ctx context.Context, err error, topic, group string) Failure {
 	case reason.NotLeader, reason.Moved, reason.ShuttingDown, reason.ConcurrentTransactions, reason.GroupMirrored, reason.DuplicateSequence,
 		reason.AlreadySettled, reason.StaleCommit, reason.TopicExists, reason.QueueExists, reason.UserExists, reason.MirrorExists:
 		f.Kind = Routine
+	case reason.FencedMemberEpoch: // A commit has crossed the heartbeat that raised the epoch, and the client repeats it.
+		f.Kind = Routine
 	case reason.Canceled:
 		if f.Kind = Routine; e.Outage {
 			f.Kind = Outage
 		}
 	case reason.TopicNotFound, reason.PartitionNotFound, reason.GroupNotFound, reason.SchemaNotFound, reason.TransactionNotFound,
-		reason.UserNotFound, reason.MirrorNotFound, reason.NothingToUndo, reason.UnknownMember, reason.FencedMemberEpoch:
+		reason.UserNotFound, reason.MirrorNotFound, reason.NothingToUndo, reason.UnknownMember:
 		if !callOf(ctx).rules.OnDataPath() { // The client checks whether something exists, or learns that it must rejoin.
 			f.Kind = Routine
 		}

@@ -163,35 +163,6 @@ func forwardedSlot(req kmsg.Request) (slot uint32, ok bool) {
 	return fsm.SlotOf(name), true
 }
 
-// responseCodes returns all error codes in the response to a request that can be forwarded.
-func responseCodes(res kmsg.Response) (codes []int16) {
-	switch r := res.(type) {
-	case *kmsg.OffsetCommitResponse:
-		for _, t := range r.Topics {
-			for _, p := range t.Partitions {
-				codes = append(codes, p.ErrorCode)
-			}
-		}
-	case *kmsg.HeartbeatResponse:
-		codes = append(codes, r.ErrorCode)
-	case *kmsg.ConsumerGroupHeartbeatResponse:
-		codes = append(codes, r.ErrorCode)
-	case *kmsg.LeaveGroupResponse:
-		codes = append(codes, r.ErrorCode)
-	case *kmsg.OffsetFetchResponse:
-		codes = append(codes, r.ErrorCode)
-		for _, g := range r.Groups {
-			codes = append(codes, g.ErrorCode)
-		}
-		for _, t := range r.Topics { // version 1 has no top-level error code
-			for _, p := range t.Partitions {
-				codes = append(codes, p.ErrorCode)
-			}
-		}
-	}
-	return codes
-}
-
 // route handles a request on this node, or forwards it if the coordinator of its group has recently moved to another
 // node.
 func (c *requestContext) route(ctx context.Context, a api, req kmsg.Request) (kmsg.Response, error) {
@@ -231,13 +202,17 @@ func (c *requestContext) handleAsCoordinator(ctx context.Context, slot uint32, a
 	if err != nil {
 		return nil, err
 	}
-	for _, code := range responseCodes(res) {
+	moved := worstError(res, func(code int16) int {
 		// A coordinator that cannot write, for example because its disk is full, also returns these two codes. They
 		// indicate a move only if this node no longer leads the shard.
 		unavailable := code == codeCoordinatorLoading || code == codeCoordinatorNotAvailable
 		if code == codeNotCoordinator || unavailable && !c.broker.Coordinates(slot) {
-			return res, classic.ErrNotCoordinator
+			return 1
 		}
+		return 0
+	})
+	if moved.code != 0 {
+		return res, classic.ErrNotCoordinator
 	}
 	return res, nil
 }

@@ -69,8 +69,8 @@ func newErrorLayout(t reflect.Type) *errorLayout {
 	return l
 }
 
-// worstError returns the first of the errors in a response to which rank gives the highest value. Its code is 0 if the
-// response has no error. rank must return a positive value.
+// worstError returns the first of the errors in a response to which rank gives the highest value. It ignores those of
+// rank 0. Its code is 0 if the response has no other error.
 func worstError(res kmsg.Response, rank func(code int16) int) responseError {
 	switch wrapper := res.(type) {
 	case *fetchResponse:
