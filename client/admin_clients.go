@@ -13,24 +13,26 @@ type ClientOrder string
 
 // The orders of a list of clients. All but ClientsByName put the highest figure first.
 const (
-	ClientsByName        ClientOrder = "name"
-	ClientsByWrite       ClientOrder = "write"       // written bytes per second
-	ClientsByRead        ClientOrder = "read"        // read bytes per second
-	ClientsByRequests    ClientOrder = "requests"    // requests per second
-	ClientsByErrors      ClientOrder = "errors"      // failed requests per second
-	ClientsByProducers   ClientOrder = "producers"   // new producer IDs per second
-	ClientsByConnections ClientOrder = "connections" // open connections
+	ClientsByName           ClientOrder = "name"
+	ClientsByWrite          ClientOrder = "write"           // written bytes per second
+	ClientsByRead           ClientOrder = "read"            // read bytes per second
+	ClientsByRequests       ClientOrder = "requests"        // requests per second
+	ClientsByErrors         ClientOrder = "errors"          // failed requests per second
+	ClientsByProducers      ClientOrder = "producers"       // new producer IDs per second
+	ClientsByConnections    ClientOrder = "connections"     // open connections
+	ClientsByNewConnections ClientOrder = "new_connections" // new connections per second
 )
 
 var clientOrders = map[ClientOrder]streamhousev1.ClientOrder{
-	"":                   streamhousev1.ClientOrder_CLIENT_ORDER_UNSPECIFIED,
-	ClientsByName:        streamhousev1.ClientOrder_CLIENT_ORDER_NAME,
-	ClientsByWrite:       streamhousev1.ClientOrder_CLIENT_ORDER_WRITE,
-	ClientsByRead:        streamhousev1.ClientOrder_CLIENT_ORDER_READ,
-	ClientsByRequests:    streamhousev1.ClientOrder_CLIENT_ORDER_REQUESTS,
-	ClientsByErrors:      streamhousev1.ClientOrder_CLIENT_ORDER_ERRORS,
-	ClientsByProducers:   streamhousev1.ClientOrder_CLIENT_ORDER_PRODUCERS,
-	ClientsByConnections: streamhousev1.ClientOrder_CLIENT_ORDER_CONNECTIONS,
+	"":                      streamhousev1.ClientOrder_CLIENT_ORDER_UNSPECIFIED,
+	ClientsByName:           streamhousev1.ClientOrder_CLIENT_ORDER_NAME,
+	ClientsByWrite:          streamhousev1.ClientOrder_CLIENT_ORDER_WRITE,
+	ClientsByRead:           streamhousev1.ClientOrder_CLIENT_ORDER_READ,
+	ClientsByRequests:       streamhousev1.ClientOrder_CLIENT_ORDER_REQUESTS,
+	ClientsByErrors:         streamhousev1.ClientOrder_CLIENT_ORDER_ERRORS,
+	ClientsByProducers:      streamhousev1.ClientOrder_CLIENT_ORDER_PRODUCERS,
+	ClientsByConnections:    streamhousev1.ClientOrder_CLIENT_ORDER_CONNECTIONS,
+	ClientsByNewConnections: streamhousev1.ClientOrder_CLIENT_ORDER_NEW_CONNECTIONS,
 }
 
 // ClientFilter selects the clients that [Admin.ListClients] returns. A client must match every field that is set.

@@ -24,7 +24,7 @@ const (
 )
 
 // clientOrders lists the values of --sort.
-var clientOrders = []string{"name", "write", "read", "requests", "errors", "producers", "connections"}
+var clientOrders = []string{"name", "write", "read", "requests", "errors", "producers", "connections", "new_connections"}
 
 func (a *app) clientCommand() *cobra.Command {
 	return withAlias("clients", parentCommand("client", "Show who uses the cluster, and who misbehaves",
@@ -87,7 +87,8 @@ With --topic, the table shows how much each client has written to that topic and
 and when. It then includes the clients of the last 24 hours.
 
 --sort errors adds the reason and the topic of each client's last error. --sort producers and
---sort connections add the rate of new ones. All orders use the client's figures for all topics.`,
+--sort new_connections add the rate of new ones, whereas --sort connections ranks the open ones.
+All orders use the client's figures for all topics.`,
 		Example: `  streamhouse client list
   streamhouse client list --topic orders
   streamhouse client list --sort errors --limit 10
@@ -156,7 +157,7 @@ func (a *app) clientsTable(clients []client.ClientInfo, filter client.ClientFilt
 	if filter.Order == client.ClientsByProducers {
 		addRate("NEW PRODUCERS/S", func(r client.ClientRates) float64 { return r.NewProducers })
 	}
-	if filter.Order == client.ClientsByConnections {
+	if filter.Order == client.ClientsByNewConnections {
 		addRate("NEW CONNS/S", func(r client.ClientRates) float64 { return r.NewConnections })
 	}
 	if filter.Order == client.ClientsByErrors || failsOnTopic {

@@ -78,7 +78,7 @@ func TestClientOutput(t *testing.T) {
 		var transcript strings.Builder
 		for _, line := range []string{
 			"client list", "client list --topic orders", "client list --sort errors", "client list --sort producers", "client list -o value",
-			"client list --sort connections", "client describe export", "client describe checkout-*", "topic describe orders",
+			"client list --sort new_connections", "client describe export", "client describe checkout-*", "topic describe orders",
 		} {
 			r := s.line(line)
 			require.Equal(t, result{exitOK, r.stdout, ""}, r)
@@ -122,7 +122,7 @@ func TestClientFlagsReachTheRequest(t *testing.T) {
 		require.Equal(t, "CLIENT_ORDER_"+strings.ToUpper(order), last().GetOrder().String())
 	}
 	s.requireFailures(map[string]string{
-		"client list --sort size":   `usage: --sort "size": must be one of name, write, read, requests, errors, producers, connections`,
+		"client list --sort size":   `usage: --sort "size": must be one of name, write, read, requests, errors, producers, connections, new_connections`,
 		"client list --limit 0":     "usage: --limit 0: must be between 1 and 10000",
 		"client list --topic=":      "usage: --topic must not be empty",
 		"client describe x --user=": "usage: --user must not be empty",

@@ -110,12 +110,13 @@ func TestOrders(t *testing.T) {
 		f.row("errors").CountFailure(Failure{})
 		repeat(100, f.row("producers").CountProducer)
 		f.row("connections").Attach()
+		f.row("new_connections").CountConnection()
 		advance(t, sampleInterval)
 		for name, order := range streamhousev1.ClientOrder_value {
 			want := strings.NewReplacer("client_order_", "", "unspecified", "producers", "name", "a").Replace(strings.ToLower(name))
 			res := list(&request{Order: streamhousev1.ClientOrder(order), Limit: 1}, everything, f.Table)
 			require.Equal(t, []string{want}, namesOf(res.GetClients()), name)
-			require.EqualValues(t, 7, res.GetTotal())
+			require.EqualValues(t, 8, res.GetTotal())
 		}
 		require.Equal(t, []string{"producers", "write", "read", "a"}, namesOf(list(&request{Limit: 4}, everything, f.Table).GetClients()))
 	})

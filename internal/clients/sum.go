@@ -153,6 +153,8 @@ func compareBy(order streamhousev1.ClientOrder, a, b *streamhousev1.Client) int 
 		return cmp.Compare(x.GetNewProducers(), y.GetNewProducers())
 	case streamhousev1.ClientOrder_CLIENT_ORDER_CONNECTIONS:
 		return cmp.Compare(a.GetConnections(), b.GetConnections())
+	case streamhousev1.ClientOrder_CLIENT_ORDER_NEW_CONNECTIONS:
+		return cmp.Compare(x.GetNewConnections(), y.GetNewConnections())
 	case streamhousev1.ClientOrder_CLIENT_ORDER_NAME:
 	}
 	return 0

@@ -36,6 +36,8 @@ const (
 	ClientOrder_CLIENT_ORDER_PRODUCERS ClientOrder = 6
 	// The most open connections come first.
 	ClientOrder_CLIENT_ORDER_CONNECTIONS ClientOrder = 7
+	// The highest rate of new connections comes first.
+	ClientOrder_CLIENT_ORDER_NEW_CONNECTIONS ClientOrder = 8
 )
 
 // Enum value maps for ClientOrder.
@@ -49,16 +51,18 @@ var (
 		5: "CLIENT_ORDER_ERRORS",
 		6: "CLIENT_ORDER_PRODUCERS",
 		7: "CLIENT_ORDER_CONNECTIONS",
+		8: "CLIENT_ORDER_NEW_CONNECTIONS",
 	}
 	ClientOrder_value = map[string]int32{
-		"CLIENT_ORDER_UNSPECIFIED": 0,
-		"CLIENT_ORDER_NAME":        1,
-		"CLIENT_ORDER_WRITE":       2,
-		"CLIENT_ORDER_READ":        3,
-		"CLIENT_ORDER_REQUESTS":    4,
-		"CLIENT_ORDER_ERRORS":      5,
-		"CLIENT_ORDER_PRODUCERS":   6,
-		"CLIENT_ORDER_CONNECTIONS": 7,
+		"CLIENT_ORDER_UNSPECIFIED":     0,
+		"CLIENT_ORDER_NAME":            1,
+		"CLIENT_ORDER_WRITE":           2,
+		"CLIENT_ORDER_READ":            3,
+		"CLIENT_ORDER_REQUESTS":        4,
+		"CLIENT_ORDER_ERRORS":          5,
+		"CLIENT_ORDER_PRODUCERS":       6,
+		"CLIENT_ORDER_CONNECTIONS":     7,
+		"CLIENT_ORDER_NEW_CONNECTIONS": 8,
 	}
 )
 
@@ -1002,7 +1006,7 @@ const file_streamhouse_v1_client_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06remedy\x18\x04 \x01(\tR\x06remedy*\xdf\x01\n" +
+	"\x06remedy\x18\x04 \x01(\tR\x06remedy*\x81\x02\n" +
 	"\vClientOrder\x12\x1c\n" +
 	"\x18CLIENT_ORDER_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11CLIENT_ORDER_NAME\x10\x01\x12\x16\n" +
@@ -1011,7 +1015,8 @@ const file_streamhouse_v1_client_proto_rawDesc = "" +
 	"\x15CLIENT_ORDER_REQUESTS\x10\x04\x12\x17\n" +
 	"\x13CLIENT_ORDER_ERRORS\x10\x05\x12\x1a\n" +
 	"\x16CLIENT_ORDER_PRODUCERS\x10\x06\x12\x1c\n" +
-	"\x18CLIENT_ORDER_CONNECTIONS\x10\aBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\x18CLIENT_ORDER_CONNECTIONS\x10\a\x12 \n" +
+	"\x1cCLIENT_ORDER_NEW_CONNECTIONS\x10\bBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_client_proto_rawDescOnce sync.Once
