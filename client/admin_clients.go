@@ -44,7 +44,7 @@ type ClientFilter struct {
 	// Topic is a topic that the client has written, read, or failed to use. [ClientInfo.Topics] then has no other.
 	Topic string
 	// Since adds the clients that have gone, if they were active within this time. By default, the list has the
-	// clients that are connected or were active in the last minute.
+	// clients that are connected or were active in the last minute. A time above seven days counts as seven days.
 	Since time.Duration
 	// Order applies before the limit.
 	Order ClientOrder

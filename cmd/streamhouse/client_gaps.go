@@ -15,7 +15,7 @@ func periodText(since time.Duration) string {
 	if since <= time.Minute {
 		return "the last minute"
 	}
-	return "the last " + units.FormatDuration(since)
+	return "the last " + units.FormatDuration(min(since, clientRetention))
 }
 
 // clientGaps returns a clause for each reason why the nodes may not know a client.

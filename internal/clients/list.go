@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"math"
 	"time"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
@@ -14,7 +13,7 @@ func (t *Table) List(filter *streamhousev1.ListClientsRequest) *nodev1.ListClien
 	t.sampleMu.Lock()
 	defer t.sampleMu.Unlock()
 	rows, now := t.allRows(), time.Now()
-	period := max(time.Duration(min(filter.GetSinceMs(), math.MaxInt64/int64(time.Millisecond)))*time.Millisecond, rateWindow)
+	period := max(time.Duration(min(filter.GetSinceMs(), maxIdle.Milliseconds()))*time.Millisecond, rateWindow)
 	overflowMs := t.overflowMs.Load()
 	res := &nodev1.ListClientRowsResponse{
 		Restarted:  now.Sub(t.started) < period,

@@ -79,6 +79,9 @@ func TestSinceAddsTheClientsThatHaveGone(t *testing.T) {
 		require.Len(t, res.GetClients(), 3)
 		require.Equal(t, []string{"n1"}, res.GetRestartedNodes())
 		require.Empty(t, res.GetOverflowedNodes())
+
+		f.started = f.started.Add(-maxIdle)
+		require.Empty(t, list(&request{SinceMs: math.MaxInt64}, everything, f.Table).GetRestartedNodes(), "no period exceeds maxIdle")
 	})
 }
 

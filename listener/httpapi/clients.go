@@ -97,7 +97,7 @@ type listClientsInput struct {
 	Host    string `query:"host" doc:"Selects the clients at this IP address."`
 	Group   string `query:"group" doc:"Selects the clients that have used this consumer group or queue."`
 	Topic   string `query:"topic" doc:"Selects the clients that have written, read, or failed to use this topic. They then list no other topic."`
-	SinceMs int64  `query:"since_ms" minimum:"0" doc:"Adds the clients that have gone, if they were active within this time. By default, the list has those that are connected or were active in the last minute."`
+	SinceMs int64  `query:"since_ms" minimum:"0" doc:"Adds the clients that have gone, if they were active within this time. By default, the list has those that are connected or were active in the last minute. The nodes remember seven days, so a longer time counts as that."`
 	Sort    string `query:"sort" enum:"name,write,read,requests,errors,producers,connections,new_connections" doc:"The order: ascending by name, or descending by a rate or by the open connections. By default, clients with findings come first, and then those with the most bytes per second."`
 	Limit   int32  `query:"limit" minimum:"1" maximum:"10000" default:"100" doc:"The maximum number of clients."`
 }

@@ -106,7 +106,7 @@ type ListClientsRequest struct {
 	// A topic that the client has written, read, or failed to use. Clients then list only this topic.
 	Topic string `protobuf:"bytes,5,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Also lists the clients that have gone, if they were active within this time. 0 lists the clients that are
-	// connected or were active in the last minute.
+	// connected or were active in the last minute. The nodes remember seven days, so a longer time counts as that.
 	SinceMs int64       `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	Order   ClientOrder `protobuf:"varint,7,opt,name=order,proto3,enum=streamhouse.v1.ClientOrder" json:"order,omitempty"`
 	// The maximum number of clients to return, at most 10,000. 0 means 100.
