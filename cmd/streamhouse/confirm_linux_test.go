@@ -101,7 +101,7 @@ func TestDeletionPromptNamesTheRecentUsers(t *testing.T) {
 Topic t was read by checkout-\* \(user shop, \w+ ago\) and export \(user batch, .*\.`,
 		hostileClient + `missing_nodes: "n2"`: `Topic t was read by "a\\x1b\[2J\\nforged .*\nOther clients may use it too: the clients of node n2 .*`,
 		`restarted_nodes: "n1"`:               `No writer or reader of topic t is known, but there may be some: node n1 started .*`,
-		"":                                    `No client has written or read topic t in the last 7d\.`,
+		"":                                    `No writer or reader of topic t is known from the last 7d\.`,
 		older:                                 `It is unknown who uses topic t: the node runs a version that does not count clients.*`,
 	} {
 		s := newShell(t, "t")

@@ -123,8 +123,8 @@ func describeRecentUsers(ctx context.Context, admin *client.Admin, topic string,
 		return append(lines, "Other clients may use it too: "+why+".")
 	case why != "":
 		return []string{fmt.Sprintf("No writer or reader of topic %s is known, but there may be some: %s.", topic, why)}
-	case len(lines) == 0:
-		return []string{fmt.Sprintf("No client has written or read topic %s in %s.", topic, periodText(clientRetention))}
+	case len(lines) == 0: // A topic that was restored from the trash has lost its clients, and no gap says so.
+		return []string{fmt.Sprintf("No writer or reader of topic %s is known from %s.", topic, periodText(clientRetention))}
 	default:
 		return lines
 	}
