@@ -125,13 +125,13 @@ func TestOrders(t *testing.T) {
 	})
 }
 
-func TestRedirectDoesNotHideARecentFault(t *testing.T) {
+func TestOutageDoesNotHideARecentFault(t *testing.T) {
 	withTable(t, Config{}, func(t *testing.T, f *fixture) {
 		f.row("app").CountFailure(Failure{Reason: "PERMISSION_DENIED", Fault: true})
-		for _, want := range []string{"PERMISSION_DENIED", "NOT_LEADER"} {
+		for _, want := range []string{"PERMISSION_DENIED", "NO_LEADER"} {
 			advance(t, 40*time.Second)
-			f.row("app").CountFailure(Failure{Reason: "NOT_LEADER"})
-			f.rowAt("app", "10.0.0.2").CountFailure(Failure{Reason: "NOT_LEADER"})
+			f.row("app").CountFailure(Failure{Reason: "NO_LEADER"})
+			f.rowAt("app", "10.0.0.2").CountFailure(Failure{Reason: "NO_LEADER"})
 			require.Equal(t, want, f.only("app").GetLastError().GetReason())
 		}
 	})
@@ -154,5 +154,6 @@ func TestEveryFailureHasARemedy(t *testing.T) {
 	require.Equal(t, remedyDenied, remedyOf(Failure{Reason: "PERMISSION_DENIED"}))
 	require.Equal(t, remedyKey, remedyOf(Failure{Reason: "CORRUPT_BATCH", Field: "records.key"}))
 	require.Equal(t, remedyInvalid, remedyOf(Failure{Reason: "INVALID_FIELD", Field: "max_bytes"}))
+	require.Equal(t, remedyOutage, remedyOf(Failure{Reason: "CANCELED"}))
 	require.Equal(t, remedyUnknown, remedyOf(Failure{Reason: "OF_A_LATER_RELEASE"}))
 }

@@ -24,14 +24,12 @@ const (
 	remedyGroupInUse  = "The group has members, so only they can change its offsets. Stop its consumers first."
 	remedyGroup       = "The group does not exist, or cannot accept a member with this group.protocol. Check the name, and the node's log."
 	remedyInvalid     = "A field of the request is invalid. The node's log names it."
-	remedyRedirect    = "The leader has changed, and the client retries by itself. If this persists, check `streamhouse cluster status`."
 	remedyOutage      = "The cluster could not serve the request, which is not the client's fault. Check `streamhouse cluster status`."
-	remedyNone        = "This is a normal step of the protocol, and needs no action."
 	remedyUnknown     = "The node's log has the details of this failure, at the debug level if the client has not caused it."
 )
 
 // remedies says what a reason means and what to do about it. It names no resource, because the caller of a list may
-// not be allowed to describe it.
+// not be allowed to describe it. Routine errors, such as redirects, are not counted, and so need no remedy.
 var remedies = map[string]string{
 	"PERMISSION_DENIED":                     remedyDenied,
 	"TOPIC_AUTHORIZATION_FAILED":            remedyDenied,
@@ -47,7 +45,6 @@ var remedies = map[string]string{
 	"UNKNOWN_TOPIC_ID":           "The topic was deleted or recreated. Restart the client if it does not refresh its metadata by itself.",
 	"PARTITION_NOT_FOUND":        "The topic has no partition with this number. Correct the client's partitioner, or add partitions.",
 	"INVALID_TOPIC_EXCEPTION":    remedyTopicName,
-	"TOPIC_EXISTS":               "The topic already exists. No action is needed if the client only makes sure of that.",
 	"TOPIC_MIRRORED":             "A mirror copies the topic, so clients cannot change it. Use the source cluster, or promote the topic.",
 	"TOPIC_PROTECTED":            "The topic is protected from deletion. If the request is intended, lift the protection first.",
 	"POLICY_VIOLATION":           "The topic is mirrored or protected, so it cannot be changed in this way. Check `streamhouse topic describe`.",
@@ -79,7 +76,6 @@ var remedies = map[string]string{
 	"TRANSACTION_NOT_FOUND":       "The transactional id does not exist, or has expired. Initialize it again.",
 	"INVALID_TRANSACTION_TIMEOUT": "The transaction timeout exceeds the cluster's limit. Lower the client's transaction.timeout.ms.",
 	"TOO_MANY_TRANSACTIONS":       "A shard has reached a limit on transactions. Reuse transactional ids, and end each transaction promptly.",
-	"CONCURRENT_TRANSACTIONS":     remedyNone,
 
 	"INCONSISTENT_GROUP_PROTOCOL": "The member's protocol or assignor does not fit those of the group's other members. " +
 		"Give all members a common partition.assignment.strategy, or use another group id.",
@@ -107,10 +103,6 @@ var remedies = map[string]string{
 	"GROUP_MIRRORED":             "A mirror still copies the group's offsets. Stop the group's consumers at the source.",
 	"WRONG_GROUP_TYPE":           "The client uses a queue as a consumer group, or the reverse. Choose another name.",
 	"LOCK_LOST":                  "A record's lock has expired. Renew locks earlier, or raise the queue's share.record.lock.duration.ms.",
-	"REBALANCE_IN_PROGRESS":      remedyNone,
-	"MEMBER_ID_REQUIRED":         remedyNone,
-	"STALE_COMMIT":               remedyNone,
-	"ALREADY_SETTLED":            remedyNone,
 
 	"SCHEMA_NOT_FOUND":    "The schema registry has no such subject, version or schema. Register the schema, or correct the subject.",
 	"INVALID_SCHEMA":      "The schema cannot be parsed, has an unknown reference, or exceeds a limit. Correct it.",
@@ -123,21 +115,14 @@ var remedies = map[string]string{
 	"WRONG_CLUSTER":             "The client expects another cluster. Correct its addresses, or restart it if the cluster was replaced.",
 	"TOO_MANY_INFLIGHT_BYTES":   "The user has exceeded a quota, or the node is overloaded. Reduce the traffic, or raise the quota.",
 	"THROTTLING_QUOTA_EXCEEDED": "The user has exceeded a quota. Reduce the traffic, or raise the quota.",
-	"CANCELED":                  "The client has abandoned the request. If this repeats, raise its timeout.",
 
-	"NOT_LEADER":                remedyRedirect,
-	"NOT_LEADER_OR_FOLLOWER":    remedyRedirect,
-	"NOT_LEADER_FOR_PARTITION":  remedyRedirect,
-	"NOT_COORDINATOR":           remedyRedirect,
-	"FENCED_LEADER_EPOCH":       remedyRedirect,
-	"MOVED":                     remedyRedirect,
-	"SHUTTING_DOWN":             remedyRedirect,
 	"NO_LEADER":                 remedyOutage,
 	"LEADER_NOT_AVAILABLE":      remedyOutage,
 	"COORDINATOR_NOT_AVAILABLE": remedyOutage,
 	"REQUEST_TIMED_OUT":         remedyOutage,
 	"KAFKA_STORAGE_ERROR":       remedyOutage,
 	"DEADLINE_EXCEEDED":         remedyOutage,
+	"CANCELED":                  remedyOutage, // It counts only if the client gave up during an outage.
 	"OUTCOME_UNKNOWN":           remedyOutage,
 	"LOG_FULL":                  remedyOutage,
 	"DISK_FULL":                 remedyOutage,

@@ -59,7 +59,7 @@ type Failure struct {
 	Field string
 	// Topic and Group are what the request was about. Either may be empty, and neither has to exist.
 	Topic, Group string
-	// Fault is set if the client has caused the failure. Redirects and outages of the cluster are not its fault.
+	// Fault is set if the client has caused the failure. An outage of the cluster is not its fault.
 	Fault bool
 	// Unread is set if the request was rejected before the node knew its topic. It then keeps the topic and the group of a
 	// last error with the same reason.
@@ -224,7 +224,7 @@ func (r *Row) CountFailure(f Failure) {
 	}
 	last := r.lastFailure
 	if last.fault && !f.Fault && now-last.timeMs < rateWindow.Milliseconds() {
-		return // A redirect must not hide the mistake that a finding is about.
+		return // An outage must not hide the mistake that a finding is about.
 	}
 	if f.Unread && f.Reason == last.reason {
 		f.Topic, group = last.topic, last.group
