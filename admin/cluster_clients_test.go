@@ -48,7 +48,7 @@ func TestListClientsNamesTheNodesThatAreMissing(t *testing.T) {
 
 func TestListClientsHidesWhatTheCallerMayNotDescribe(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) { //nolint:thelper // It is the test itself.
-		f.enforceFor("u", "cluster kafka-cluster describe", "topic jobs describe", "group public describe")
+		f.enforce("cluster kafka-cluster describe", "topic jobs describe", "group public describe")
 		f.countOnAllNodes()
 		_, err := f.ListClients(auth.WithCall(t.Context(), auth.ForwardedCaller("stranger", "127.0.0.1"), "test"), nil)
 		require.Equal(t, reason.PermissionDenied, reason.Of(err).Reason)

@@ -63,7 +63,7 @@ func TestStatusWithoutLeaderNamesTheVotersInTheLog(t *testing.T) {
 
 func TestStatusNamesTheBusiestTopicOnlyToThoseWhoMayDescribeIt(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) { //nolint:thelper // It is the test itself.
-		f.enforceFor("u", "cluster kafka-cluster describe", "topic jobs describe")
+		f.enforce("cluster kafka-cluster describe", "topic jobs describe")
 		user := auth.WithCall(t.Context(), auth.ForwardedCaller("u", "127.0.0.1"), "test")
 		for topic, want := range map[string]string{"jobs": "jobs", "secret": ""} {
 			f.cfg.Report = func(context.Context) *routing.NodeReport {

@@ -89,7 +89,7 @@ func TestDeletedTopicIsReportedUntilItIsRemoved(t *testing.T) {
 		brokertest.RequireReason(t, reason.TopicNotFound, f.alter(&streamhousev1.AlterQueueRequest{RemoveTopics: []string{"never"}}))
 		require.NoError(t, f.alter(&streamhousev1.AlterQueueRequest{RemoveTopics: []string{"pad"}}))
 
-		f.enforceFor("u", "group q read", "topic pad read")
+		f.enforce("group q read", "topic pad read")
 		user, operator := auth.WithCall(t.Context(), auth.ForwardedCaller("u", "127.0.0.1"), "test"), auth.WithCall(t.Context(), auth.SocketCaller(), "test")
 		require.Empty(t, f.state(user).GetSummary().GetDeletedTopics())
 		forget := &streamhousev1.AlterQueueRequest{Name: "q", RemoveTopics: []string{"jobs"}}
@@ -100,12 +100,12 @@ func TestDeletedTopicIsReportedUntilItIsRemoved(t *testing.T) {
 	})
 }
 
-// enforceFor enforces permissions. Each grant has a resource type, a name and an operation.
-func (f *queueFixture) enforceFor(user string, grants ...string) {
+// enforce enforces permissions, and gives them to user "u". Each grant has a resource type, a name and an operation.
+func (f *queueFixture) enforce(grants ...string) {
 	c := &metav1.ChangeAccess{Mode: "enforce"}
 	for _, grant := range grants {
 		words := strings.Fields(grant)
-		c.AddAcls = append(c.AddAcls, &metav1.Acl{User: user, Host: "*", ResourceType: words[0], Name: words[1], Operation: words[2]})
+		c.AddAcls = append(c.AddAcls, &metav1.Acl{User: "u", Host: "*", ResourceType: words[0], Name: words[1], Operation: words[2]})
 	}
 	f.auth = auth.New(auth.Config{Metadata: f.Meta})
 	f.Meta.MustApply(f.t, fsm.NewCommand(c))
@@ -165,7 +165,7 @@ func TestPartitionsAreAddedOnlyIfTheOrderByKeySurvives(t *testing.T) {
 func TestKeyOrderErrorNamesNoHiddenQueue(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) {
 		require.NoError(t, f.create("secret", map[string]string{groupconfig.Ordering: "key"}, "jobs"))
-		f.enforceFor("u", "topic jobs alter")
+		f.enforce("topic jobs alter")
 		user := auth.WithCall(t.Context(), auth.ForwardedCaller("u", "127.0.0.1"), "test")
 		err := f.AlterTopics(user, []TopicChange{{Name: "jobs", Partitions: 4}}, TopicOptions{})[0].Err
 		require.ErrorContains(t, err, "order by key")

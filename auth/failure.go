@@ -35,11 +35,11 @@ type Failure struct {
 	Reason, Message string
 	// Topic and Group may be empty.
 	Topic, Group string
+	// Expected marks a rejection that a correct client meets too. It counts as an error, but not toward a finding.
+	Expected bool
 
 	field string // the invalid field of the request, or empty
 	cause error  // may be nil
-	// expected marks a rejection that a correct client meets too. It counts as an error, but not toward a finding.
-	expected bool
 }
 
 // FailureOf describes the error of the request in ctx.
@@ -68,11 +68,11 @@ func FailureOf(ctx context.Context, err error, topic, group string) Failure {
 		reason.TopicPromoting, reason.MirrorSourceFailed, reason.Internal, reason.None:
 		f.Kind = Outage
 	case reason.TooManyInflightBytes:
-		if f.expected = e.Metadata["quota"] != ""; !f.expected { // The throttled time shows a quota.
+		if f.Expected = e.Metadata["quota"] != ""; !f.Expected { // The throttled time shows a quota.
 			f.Kind = Outage
 		}
 	case reason.OffsetConflict: // Of several conditional writers, all but one lose each round.
-		f.expected = true
+		f.Expected = true
 	default:
 	}
 	return f
@@ -83,7 +83,7 @@ func CountFailure(ctx context.Context, f Failure) {
 	if f.Kind != Routine {
 		c := callOf(ctx)
 		c.row.CountFailure(clients.Failure{
-			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: f.Kind == Rejection && !f.expected,
+			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: f.Kind == Rejection && !f.Expected,
 			Unread: c.rules.OnDataPath() && f.Topic == "" && f.Group == "",
 		})
 	}

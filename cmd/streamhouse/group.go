@@ -174,7 +174,7 @@ func byTopic(list []client.TopicPartition) map[string][]int32 {
 // groupNameText quotes a group name if it contains control characters, which Kafka clients may use. Without the quotes,
 // a script could mistake part of the name for another group, and a terminal would interpret escape sequences in it.
 func groupNameText(name string) string {
-	if strings.ContainsFunc(name, unicode.IsControl) {
+	if strings.ContainsFunc(name, func(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }) {
 		return strconv.Quote(name)
 	}
 	return name

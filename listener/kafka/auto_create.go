@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/admin"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -44,7 +45,23 @@ func (c *requestContext) findOrCreateTopics(ctx context.Context, r *kmsg.Metadat
 	if c.cfg.AutoCreatePartitions > 0 && (r.AllowAutoTopicCreation || r.Version < 4) { // versions below 4 lack the field and always allow creation
 		c.createMissing(ctx, refs, results)
 	}
+	if r.AllowAutoTopicCreation {
+		c.explainMissing(ctx, refs, results)
+	}
 	return results
+}
+
+// explainMissing reports a missing topic as an error of the client. A client allows the creation of a topic that it
+// wants to use, rather than to check. It sends no write or read until the topic exists, so nothing else would show a
+// misspelled name. It may also be waiting for the topic on purpose, which is no reason for a finding.
+func (c *requestContext) explainMissing(ctx context.Context, refs []locate.TopicRef, results []topicLookup) {
+	for i, ref := range refs {
+		if err := results[i].err; err != nil && reason.Of(err).Reason == reason.TopicNotFound && ref.Name != nil {
+			c.explained = failure{auth.FailureOf(ctx, err, *ref.Name, ""), codeUnknownTopicOrPartition, -1}
+			c.explained.Kind, c.explained.Expected = auth.Rejection, true
+			return
+		}
+	}
 }
 
 // createMissing creates the topics that were not found, in a single metadata command, and updates their results. A name

@@ -108,6 +108,15 @@ func TestRoutineCodesAreNotErrors(t *testing.T) {
 	})
 }
 
+func TestMisspelledTopicIsAnErrorOfItsProducer(t *testing.T) {
+	f := newFixture(t)
+	f.cfg.AutoCreatePartitions = 0
+	lookup := &kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("ordrs")}}}
+	roundTrip(t, f.dial(t), lookup, &kmsg.MetadataResponse{})
+	require.Regexp(t, `level=INFO .*method=kafka/Metadata client_id=c .*topic=ordrs reason=TOPIC_NOT_FOUND`, f.log.String())
+	require.Equal(t, "ordrs", f.client().GetLastError().GetTopic())
+}
+
 // readAPIVersionsV0 sends a version of ApiVersions from the future, whose response has version 0.
 func readAPIVersionsV0(t *testing.T, c net.Conn) *kmsg.ApiVersionsResponse {
 	t.Helper()

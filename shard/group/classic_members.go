@@ -76,7 +76,7 @@ func (c *Coordinator) joinMixed(ctx context.Context, j *classic.Join) (res class
 		// a new member, which would let it commit for them. The error makes the client drop them.
 		stored, err = c.findConsumer(j.Group, j.MemberID, &j.InstanceID)
 		isNew := j.InstanceID == "" && (len(subscription.Owned) == 0 || c.sessions.get(key).invited)
-		if err != nil && !(isNew && errors.Is(err, ErrUnknownMember)) {
+		if err != nil && (!isNew || !errors.Is(err, ErrUnknownMember)) {
 			return res, err
 		}
 	}

@@ -58,9 +58,10 @@ func (f *mixedFixture) startPair() {
 	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1}), classicMemberOf("b", []int32{2, 3})))
 }
 
-func (f *mixedFixture) joinConsumer(id string) Result {
+// joinConsumer adds k, a member of the consumer protocol.
+func (f *mixedFixture) joinConsumer() Result {
 	f.t.Helper()
-	return f.send(ConsumerHeartbeat{MemberID: id, Names: []string{"t"}})
+	return f.send(ConsumerHeartbeat{MemberID: "k", Names: []string{"t"}})
 }
 
 func (f *mixedFixture) tryJoin(id, instance string, owned ...int32) (classic.JoinResult, error) {
@@ -98,7 +99,7 @@ func (f *mixedFixture) phase() string {
 func TestCooperativeMemberHandsOverAfterConversion(t *testing.T) {
 	f := newMixedFixture(t)
 	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1, 2, 3})))
-	require.Empty(t, f.joinConsumer("k").Assigned)
+	require.Empty(t, f.joinConsumer().Assigned)
 	f.failOver()
 	require.ErrorIs(t, f.beat("a", 5), classic.ErrRebalancing)
 	require.ErrorIs(t, f.beat("a", 4), classic.ErrIllegalGeneration)
@@ -120,7 +121,7 @@ func TestConversionKeepsPartitionsThatAreBeingRevoked(t *testing.T) {
 	f := newMixedFixture(t)
 	// This is the first of the two generations of a cooperative rebalance.
 	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1}, 0, 1, 2, 3), classicMemberOf("b", nil)))
-	require.Empty(t, f.joinConsumer("k").Assigned)
+	require.Empty(t, f.joinConsumer().Assigned)
 	_, assigned := f.rejoin("b", "B")
 	require.Empty(t, assigned)
 
@@ -139,7 +140,7 @@ func TestConversionDuringClassicRebalance(t *testing.T) {
 		go func() { _, err := f.tryJoin(invitation.MemberID, ""); waiting <- err }()
 		synctest.Wait()
 
-		require.Equal(t, f.ids[2:], f.joinConsumer("k").Assigned, "the member that left holds nothing, although it is still stored")
+		require.Equal(t, f.ids[2:], f.joinConsumer().Assigned, "the member that left holds nothing, although it is still stored")
 		require.ErrorIs(t, <-waiting, classic.ErrRebalancing)
 		f.rejoin(invitation.MemberID, "")
 		require.Len(t, f.registry.groups["g"].state().Members, 3)
@@ -177,7 +178,7 @@ func TestCommitsInFlightSurviveConversions(t *testing.T) {
 		return p
 	}
 	beforeUpgrade := prepare()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	require.NoError(t, pend(beforeUpgrade))
 	beforeDowngrade := prepare()
 	f.leave("k")
@@ -188,7 +189,7 @@ func TestCommitsInFlightSurviveConversions(t *testing.T) {
 func TestGroupReturnsToClassicProtocol(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	f.leave("k")
 	for range 2 {
 		require.Equal(t, "PreparingRebalance", f.phase())
@@ -201,7 +202,7 @@ func TestGroupReturnsToClassicProtocol(t *testing.T) {
 	_, err := f.RunGroup(t.Context(), Command{Group: "g", Heartbeat: &Heartbeat{Spec: native, Epoch: 6, Sequence: 2}})
 	require.ErrorIs(t, err, ErrUnknownMember, "a removed member must be told to rejoin")
 
-	f.joinConsumer("k")
+	f.joinConsumer()
 	require.Equal(t, f.ids[2:], f.member("b").Assigned, "a second conversion knows what the first one knew")
 	require.ErrorIs(t, f.beat("b", 5), classic.ErrRebalancing)
 }
@@ -209,7 +210,7 @@ func TestGroupReturnsToClassicProtocol(t *testing.T) {
 func TestMembersReachOneEpochBeforeTheGroupReturns(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	f.rejoin("a", "A")
 	f.leave("k")
 	a, _ := f.rejoin("a", "A")
@@ -227,12 +228,13 @@ func TestAssignmentHasPartitionNumbersAfterRecovery(t *testing.T) {
 		Entry: &metav1.SegmentEntry{PartitionId: 2, EndOffset: 1, SizeBytes: 100},
 	}}}}
 	f := &mixedFixture{kafkaFixture: newKafkaFixture(t, fsm.FeatureLevelMixedGroups)}
-	v, _, err := fsm.Recover(&fsm.Recovery{ID: ulid.MustNew(1, nil).String(), Base: f.meta.View(), ClusterID: "C1", Shards: 1,
-		Objects: []fsm.FoundObject{o}})
+	v, _, err := fsm.Recover(&fsm.Recovery{
+		ID: ulid.MustNew(1, nil).String(), Base: f.meta.View(), ClusterID: "C1", Shards: 1, Objects: []fsm.FoundObject{o},
+	})
 	require.NoError(t, err)
 	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1})))
 	f.view = func() *fsm.View { return v }
-	f.joinConsumer("k")
+	f.joinConsumer()
 	_, assigned := f.rejoin("a", "A")
 	require.Len(t, assigned, 1)
 	other, _ := v.PartitionID("t", 1-assigned[0])
@@ -242,7 +244,7 @@ func TestAssignmentHasPartitionNumbersAfterRecovery(t *testing.T) {
 func TestOwnedPartitionsInALaterProtocolAreKept(t *testing.T) {
 	f := newMixedFixture(t)
 	f.store(generationOf(5, classicMemberOf("a", []int32{0, 1, 2, 3})))
-	f.joinConsumer("k")
+	f.joinConsumer()
 	joined, err := f.JoinClassic(t.Context(), &classic.Join{
 		Group: "g", MemberID: "a", InstanceID: "A", SessionTimeoutMs: 10_000, ProtocolType: classic.ConsumerType,
 		Protocols: append(rangeProtocol(), classic.Protocol{Name: "cooperative-sticky", Metadata: rangeProtocol(0, 1, 2, 3)[0].Metadata}),
@@ -272,7 +274,7 @@ func TestReplacedStaticMemberDoesNotEvictItsSuccessor(t *testing.T) {
 func TestGenerationThatStartsDuringTheConversionOnlyCausesARejoin(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	require.ErrorIs(t, f.beat("a", 6), classic.ErrRebalancing)
 	_, err := f.SyncClassic(t.Context(), "g", classic.MemberRef{MemberID: "b-restarted", InstanceID: "B", Generation: 6}, nil)
 	require.ErrorIs(t, err, ErrUnknownMember)
@@ -300,7 +302,7 @@ func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {
 func TestClassicMemberOfMixedGroupMustRejoinInTime(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	f.rejoin("b", "B")
 	start := time.Now()
 	heard := func(after time.Duration) []knownMember {
@@ -347,7 +349,7 @@ func TestGroupsThatCannotBeConverted(t *testing.T) {
 func TestMixedGroupRejectsIncompatibleClassicMembers(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	metadata := rangeProtocol()[0].Metadata
 	for _, c := range []struct {
 		protocolType string
@@ -377,7 +379,7 @@ func TestProtocolsDoNotMixBelowTheirFeatureLevel(t *testing.T) {
 	require.Contains(t, f.output.String(), cause)
 
 	f = start()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	_, err = f.tryJoin("", "")
 	require.ErrorIs(t, err, classic.ErrInconsistentProtocol)
 	require.Contains(t, f.output.String(), cause)

@@ -29,6 +29,7 @@ export const memberColumns: Column<QueueMember & Partial<Member>>[] = [
         <Text>{m.client_id || "(no client id)"}</Text> {m.away && <Badge tone="warning">Restarting</Badge>}
         <p class="muted small">
           <Text>{m.instance_id ? `${m.id}, static as ${m.instance_id}` : m.id}</Text>
+          {m.protocol && `, ${m.protocol === "grpc" ? "gRPC" : m.protocol} protocol`}
         </p>
       </>
     ),

@@ -147,13 +147,12 @@ export function RecentUsers({ topic }: { topic: string }): VNode {
   const users = uses.filter((use, i) => uses.findIndex((u) => u.client === use.client) === i);
   const causes = gaps(list);
   if (list.total > list.clients.length) causes.push(`Only ${list.clients.length} clients were checked.`);
-  const none = causes.length > 0 ? "is known to have" : "has";
   return (
     <div class={`notice recent-users ${users.length > 0 ? "warning" : "neutral"}`}>
       <p>
         {users.length > 0
           ? `${plural(users.length, "client has", "clients have")} used the topic recently:`
-          : `No client ${none} used the topic ${phrase}.`}
+          : `No client is known to have used the topic ${phrase}.`}
       </p>
       {users.length > 0 && (
         <ul class="problems" aria-label="Recent users">
