@@ -13,8 +13,10 @@ import (
 )
 
 // frame returns the wire encoding of a request.
-func frame(req kmsg.Request) []byte {
-	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 7)
+func frame(req kmsg.Request) []byte { return frameAs("test", req) }
+
+func frameAs(clientID string, req kmsg.Request) []byte {
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(nil, req, 7)
 }
 
 // request sends a request on a new connection and returns the response.
@@ -30,10 +32,15 @@ func request(t *testing.T, addr string, req kmsg.Request) kmsg.Response {
 
 // roundTrip sends a request on an open connection and reads its response.
 func roundTrip(c net.Conn, req kmsg.Request) (kmsg.Response, error) {
+	return roundTripAs(c, "test", req)
+}
+
+// roundTripAs is like roundTrip with the given client id.
+func roundTripAs(c net.Conn, clientID string, req kmsg.Request) (kmsg.Response, error) {
 	if err := c.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		return nil, err
 	}
-	if _, err := c.Write(frame(req)); err != nil {
+	if _, err := c.Write(frameAs(clientID, req)); err != nil {
 		return nil, err
 	}
 	head := make([]byte, 4)
