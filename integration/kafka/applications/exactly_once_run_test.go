@@ -80,8 +80,8 @@ func produceInput(t *testing.T, c *cluster) func(context.Context, int, int) erro
 	}
 }
 
-// runExactlyOnce feeds an application while a node or a worker is killed every five seconds. Each number must reach the
-// output exactly once, and no transaction may stay open for long after its timeout.
+// runExactlyOnce feeds an application during a rolling restart, and then while a node or a worker is killed every five
+// seconds. Each number must reach the output exactly once, and no transaction may stay open for long after its timeout.
 func (c *cluster) runExactlyOnce(t *testing.T, l load, app exactlyOnceApp) {
 	t.Helper()
 	workers := make([]*harness.Process, app.workers)
@@ -108,11 +108,18 @@ func (c *cluster) runExactlyOnce(t *testing.T, l load, app exactlyOnceApp) {
 			return nil
 		})
 	}
-	require.NoError(t, app.write(ctx, 0, 1))
-	waitOutput(1)
+	written := 0
+	copyRecord := func() {
+		require.Less(t, written, l.records, "the load has too few records")
+		require.NoError(t, app.write(ctx, written, written+1))
+		written++
+		waitOutput(written)
+	}
+	copyRecord()
 	for _, w := range workers {
 		requireLoopbackListeners(t, w)
 	}
+	c.restartWithoutFindings(t, copyRecord)
 
 	c.CreateTopic(abandonedTopic, partitions, nil)
 	output, abandoned := newOpenTransactions(t, c, "output", app.transactionTimeout), newOpenTransactions(t, c, abandonedTopic, abandonedTimeout)
@@ -122,7 +129,7 @@ func (c *cluster) runExactlyOnce(t *testing.T, l load, app exactlyOnceApp) {
 	background.Go(func() { c.abandonTransactions(ctx, t, fed) })
 	background.Go(func() {
 		defer close(fed)
-		if err := l.feed(ctx, app); ctx.Err() == nil {
+		if err := l.feed(ctx, app, written); ctx.Err() == nil {
 			assert.NoError(t, err, "write to the application's source")
 		}
 	})
@@ -149,10 +156,10 @@ func (c *cluster) runExactlyOnce(t *testing.T, l load, app exactlyOnceApp) {
 		output.longest.Round(time.Second), app.transactionTimeout, abandoned.longest.Round(time.Second), abandonedTimeout)
 }
 
-// feed writes all numbers except 0 at an even pace.
-func (l load) feed(ctx context.Context, app exactlyOnceApp) error {
+// feed writes the numbers from first on at an even pace.
+func (l load) feed(ctx context.Context, app exactlyOnceApp, first int) error {
 	start := time.Now()
-	for next := 1; next < l.records; {
+	for next := first; next < l.records; {
 		if err := pause.For(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
