@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -29,6 +30,8 @@ const (
 	groupName = "readers"
 	// storedRecords is the number of records written to each partition in advance.
 	storedRecords = 1000
+	// pathWorkers is the number of workers that run a path concurrently.
+	pathWorkers = 9
 )
 
 // paths lists the client APIs to profile. Requests go to all nodes regardless of leadership, so two out of three writes
@@ -38,6 +41,26 @@ var paths = []path{
 	{"produce, stream of batches of 100", produceStream},
 	{"consume, one record per RPC", consumeUnary},
 	{"consume, stream of 1,000 records", consumeStream},
+}
+
+// singleRecordPaths returns the paths with one record in each request, on which the cost of a request matters most. The
+// cluster must come from newPathCluster.
+func singleRecordPaths(b *testing.B, kafkaAddrs []string) []path {
+	b.Helper()
+	var producers [pathWorkers]*kgo.Client
+	for i := range producers {
+		producers[i] = kafkaClient(b, kafkaAddrs, noLinger, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
+	produceKafka := func(ctx context.Context, _ *harness.Cluster, worker int, done func() bool) (int, error) {
+		value, n := incompressibleValue(), 0
+		for ; !done(); n++ {
+			if err := producers[worker].ProduceSync(ctx, &kgo.Record{Partition: int32(worker % 3), Value: value}).FirstErr(); err != nil {
+				return n, err
+			}
+		}
+		return n, nil
+	}
+	return []path{{"produce, one record per Kafka request", produceKafka}, paths[0], paths[2]}
 }
 
 func batchRequest(records int, partition int32) *streamhousev1.ProduceBatchRequest {
@@ -121,10 +144,14 @@ func consumeStream(ctx context.Context, c *harness.Cluster, worker int, done fun
 }
 
 // newPathCluster starts a cluster with the production log level. It creates a topic with three partitions and a
-// consumer group.
-func newPathCluster(b *testing.B, nodes int, env []string) *harness.Cluster {
+// consumer group, and also returns the Kafka addresses. If binary is empty, the nodes run this version.
+func newPathCluster(b *testing.B, nodes int, binary string, env []string) (*harness.Cluster, []string) {
 	b.Helper()
-	c := harness.StartCluster(b, harness.Options{Plaintext: true, Nodes: nodes, Flags: flags(map[string]string{"log-level": "info"}), Env: env})
+	c := harness.NewCluster(b, harness.Options{Plaintext: true, Nodes: nodes, Flags: flags(map[string]string{"log-level": "info"}), Env: env})
+	for _, n := range c.Nodes {
+		n.Binary = binary
+	}
+	addrs := startForKafka(c)
 	c.CreateTopic(topicName, 3, nil)
 	commit := &streamhousev1.CommitOffsetRequest{Group: groupName, Topic: topicName}
 	for p := range int32(3) {
@@ -136,11 +163,11 @@ func newPathCluster(b *testing.B, nodes int, env []string) *harness.Cluster {
 	}
 	_, err := c.Nodes[0].CommitOffset(b.Context(), commit)
 	require.NoError(b, err)
-	return c
+	return c, addrs
 }
 
 // run runs concurrent workers for the given duration and returns the total number of batches.
-func (p path) run(b *testing.B, c *harness.Cluster, workers int, duration time.Duration) int64 {
+func (p path) run(b *testing.B, c *harness.Cluster, duration time.Duration) int64 {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), duration+time.Minute)
 	defer cancel()
@@ -148,7 +175,7 @@ func (p path) run(b *testing.B, c *harness.Cluster, workers int, duration time.D
 	done := func() bool { return time.Since(startedAt) > duration }
 	var batches atomic.Int64
 	var wg sync.WaitGroup
-	for worker := range workers {
+	for worker := range pathWorkers {
 		wg.Go(func() {
 			n, err := p.work(ctx, c, worker, done)
 			if err != nil && !harness.IsRetryable(err) { // Under load, a leader may miss heartbeats and lose its leadership.

@@ -55,7 +55,7 @@ func (s symbols) pattern() string {
 func TestProfiledSymbolsExist(t *testing.T) {
 	root, err := harness.Root()
 	require.NoError(t, err)
-	for _, list := range []symbols{instrumentation, wrappers} {
+	for _, list := range []symbols{instrumentation, wrappers, countingHooks} {
 		for dir, names := range list {
 			files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 			require.NoError(t, err)
@@ -92,11 +92,11 @@ type cpuShare struct {
 	byFunction                            map[string]int64 // ns by outermost instrumentation function
 }
 
-func (s *cpuShare) add(p *profile.Profile) {
+func (s *cpuShare) add(p *profile.Profile, match func(*profile.Sample) string) {
 	for _, sample := range p.Sample {
 		spent := sample.Value[len(sample.Value)-1]
 		s.total += spent
-		if name := outermostInstrumentation(sample); name != "" {
+		if name := match(sample); name != "" {
 			s.instrumentation += spent
 			s.byFunction[name] += spent
 			switch {
@@ -134,28 +134,31 @@ func (s *cpuShare) withMargin(part int64) string {
 }
 
 func (s *cpuShare) String() string {
+	return fmt.Sprintf("%.1f s of CPU, metrics and logs %s, tracing %s%s",
+		float64(s.total)/1e9, s.withMargin(s.instrumentation-s.tracing), s.withMargin(s.tracing), s.functions())
+}
+
+// functions formats the share of each function on a new line.
+func (s *cpuShare) functions() string {
 	var out strings.Builder
-	_, _ = fmt.Fprintf(&out, "%.1f s of CPU, metrics and logs %s, tracing %s",
-		float64(s.total)/1e9, s.withMargin(s.instrumentation-s.tracing), s.withMargin(s.tracing))
 	for _, name := range slices.SortedFunc(maps.Keys(s.byFunction), func(x, y string) int { return int(s.byFunction[y] - s.byFunction[x]) }) {
 		_, _ = fmt.Fprintf(&out, "\n%7.3f %% %s", s.percent(s.byFunction[name]), name)
 	}
 	return out.String()
 }
 
-// profilePath runs a path and collects CPU profiles from all nodes, until it has enough samples or has run 20 rounds.
-func profilePath(b *testing.B, c *harness.Cluster, p path) (s *cpuShare, batches int64) {
+// profilePath runs a path and collects CPU profiles from all nodes, until they cover enough CPU time or 20 rounds.
+// match returns the function to which a sample is attributed, or "".
+func profilePath(b *testing.B, c *harness.Cluster, p path, enough time.Duration, match func(*profile.Sample) string) (s *cpuShare, batches int64) {
 	b.Helper()
-	seconds, enough := fullOrShort(10, 1), fullOrShort(30*time.Second, 0)
-	if p.name == paths[0].name { // This path is close to its limits, and 1% of 30 seconds is only 30 samples.
-		enough *= 6
-	}
+	seconds := fullOrShort(10, 1)
+	enough = fullOrShort(enough, 0)
 	s = &cpuShare{byFunction: make(map[string]int64)}
 	for rounds := 0; rounds == 0 || rounds < 20 && s.total < enough.Nanoseconds(); rounds++ {
 		profiles := startCPUProfiles(b, c, seconds)
-		batches += p.run(b, c, 9, time.Duration(seconds)*time.Second)
+		batches += p.run(b, c, time.Duration(seconds)*time.Second)
 		for _, got := range profiles() {
-			s.add(got)
+			s.add(got, match)
 		}
 	}
 	return s, batches
@@ -180,10 +183,14 @@ func BenchmarkShare(b *testing.B) {
 			if env != nil {
 				env = slices.Concat(harness.StartOTLP(b).Env(), env)
 			}
-			c := newPathCluster(b, fullOrShort(3, 1), env)
+			c, _ := newPathCluster(b, fullOrShort(3, 1), "", env)
 			for b.Loop() {
 				for _, p := range paths {
-					s, batches := profilePath(b, c, p)
+					enough := 30 * time.Second
+					if p.name == paths[0].name { // This path is close to its limits, and 1% of 30 seconds is only 30 samples.
+						enough *= 6
+					}
+					s, batches := profilePath(b, c, p, enough, outermostInstrumentation)
 					b.Logf("%s: %d batches, %s", p.name, batches, s)
 					label := mode.name + ": " + p.name
 					checkResult(b, label+": CPU of all nodes", float64(s.total)/1e3/float64(max(batches, 1)), "µs/batch", nil)

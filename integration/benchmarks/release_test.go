@@ -63,6 +63,7 @@ func BenchmarkRelease(b *testing.B) {
 	b.Run("everyday", func(b *testing.B) {
 		compareEveryday(b, "baseline: ", startStreamHouse(b, setup{}).warm(b), startStreamHouse(b, setup{binary: baseline}).warm(b))
 	})
+	b.Run("single-records", func(b *testing.B) { compareSingleRecords(b, baseline) })
 	b.Run("produce", func(b *testing.B) {
 		ours, theirs, byKafka, byGRPC := pair(b, nil)
 		warmUp(b, byKafka.ours, fullOrShort(10*time.Second, 0))
@@ -86,6 +87,27 @@ func BenchmarkRelease(b *testing.B) {
 		byKafka.compareEndToEnd(b, ours.kafka, theirs.kafka, 1000, 50)
 		b.Run("grpc", func(b *testing.B) { byGRPC.compareThroughput(b, options{window: 5000, recordBytes: 1 << 10}, nil) })
 	})
+}
+
+// compareSingleRecords compares the CPU time of the nodes for each record, with one record in each request.
+func compareSingleRecords(b *testing.B, baseline string) {
+	b.Helper()
+	ours, ourAddrs := newPathCluster(b, 3, "", nil)
+	theirs, theirAddrs := newPathCluster(b, 3, baseline, nil)
+	d, theirPaths := comparison{clusters: []*harness.Cluster{ours, theirs}, baselineName: "baseline"}, singleRecordPaths(b, theirAddrs)
+	for i, p := range singleRecordPaths(b, ourAddrs) {
+		b.Run(p.name, func(b *testing.B) {
+			cost := func(c *harness.Cluster, p path) func() float64 {
+				p.run(b, c, roundDuration()) // New clients must first discover the leaders.
+				return func() float64 {
+					before := cpuSeconds(b, c)
+					records := p.run(b, c, roundDuration()/4)
+					return (cpuSeconds(b, c) - before) / float64(records) * 1e6
+				}
+			}
+			d.runNRounds(b, 30, p.name+": CPU time of all nodes", "µs/record", nil, cost(ours, p), cost(theirs, theirPaths[i]))
+		})
+	}
 }
 
 // startWithBinary starts a cluster with a topic of 12 partitions, and returns the cluster and its Kafka addresses. If
