@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/internal/events"
 )
 
@@ -130,6 +131,16 @@ func (t *Table) recordEvent(who identity, m *mistake, c *condition) {
 }
 
 func (m *mistake) describe(c *condition) string { return fmt.Sprintf(m.detail, c.evidence) }
+
+// restate replaces the evidence of a node's finding with that of the client's activity on all nodes. If that activity
+// does not meet the condition, only the node's evidence explains the finding.
+func restate(f *streamhousev1.ClientFinding, all *activity) {
+	for i := range mistakes {
+		if evidence, holds := mistakes[i].measure(all); holds && mistakes[i].kind == f.GetKind() {
+			f.Detail = fmt.Sprintf(mistakes[i].detail, evidence)
+		}
+	}
+}
 
 // escape replaces quotes, backslashes and the characters that are not printable with Go's escape sequences.
 func escape(s string) string {

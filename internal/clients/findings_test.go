@@ -104,3 +104,16 @@ func TestEventsKeepNamesAsTextAndNameNoResource(t *testing.T) {
 		}
 	})
 }
+
+func TestListedFindingHasTheEvidenceOfAllNodes(t *testing.T) {
+	withTable(t, Config{}, func(t *testing.T, f *fixture) {
+		other := startTable(t, Config{})
+		f.eachSecond(4*time.Minute, func() {
+			repeat(15, f.row("app").CountProducer)
+			repeat(5, other.row("app").CountProducer)
+		})
+		findings := list(&request{}, everything, f.Table, other.Table).GetClients()[0].GetFindings()
+		require.Len(t, findings, 1)
+		require.Equal(t, "it creates 1200 producers a minute", findings[0].GetDetail())
+	})
+}

@@ -119,6 +119,9 @@ func sumCounts(who identity, rows []nodeRow) *streamhousev1.Client {
 		return cmp.Or(strings.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetSinceMs(), b.GetSinceMs()))
 	})
 	c.Findings = slices.CompactFunc(c.Findings, func(a, b *streamhousev1.ClientFinding) bool { return a.GetKind() == b.GetKind() })
+	for _, f := range c.GetFindings() {
+		restate(f, &a)
+	}
 	c.Totals = &streamhousev1.ClientTotals{
 		Requests: totals[requests], Errors: totals[failures], ReadBytes: totals[readBytes], ReadRecords: totals[readRecords],
 		WrittenBytes: totals[writtenBytes], WrittenRecords: totals[writtenRecords], WrittenBatches: totals[writtenBatches],
