@@ -92,7 +92,10 @@ type cpuShare struct {
 	byFunction                            map[string]int64 // ns by outermost instrumentation function
 }
 
-func (s *cpuShare) add(p *profile.Profile, match func(*profile.Sample) string) {
+// matcher returns the function of the instrumentation to which a sample is attributed, or "" if there is none.
+type matcher func(*profile.Sample) string
+
+func (s *cpuShare) add(p *profile.Profile, match matcher) {
 	for _, sample := range p.Sample {
 		spent := sample.Value[len(sample.Value)-1]
 		s.total += spent
@@ -148,8 +151,7 @@ func (s *cpuShare) functions() string {
 }
 
 // profilePath runs a path and collects CPU profiles from all nodes, until they cover enough CPU time or 20 rounds.
-// match returns the function to which a sample is attributed, or "".
-func profilePath(b *testing.B, c *harness.Cluster, p path, enough time.Duration, match func(*profile.Sample) string) (s *cpuShare, batches int64) {
+func profilePath(b *testing.B, c *harness.Cluster, p path, enough time.Duration, match matcher) (s *cpuShare, batches int64) {
 	b.Helper()
 	seconds := fullOrShort(10, 1)
 	enough = fullOrShort(enough, 0)

@@ -31,7 +31,7 @@ const (
 )
 
 // With default settings, each mistake of a real client gets its finding, its event and its gauge within four minutes,
-// and no healthy client gets one. The times are those of the nodes' rules, and do not depend on the speed of the machine.
+// and no healthy client gets one. The nodes' rules determine these times, and not the speed of the machine.
 func TestFindingsNameTheMistakes(t *testing.T) {
 	t.Parallel()
 	churn := javaProgram(t, "clients/Churn.java")
