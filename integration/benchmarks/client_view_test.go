@@ -53,7 +53,7 @@ func measureCounting(b *testing.B) {
 	for _, p := range singleRecordPaths(b, addrs) {
 		b.Run(p.name, func(b *testing.B) {
 			for b.Loop() {
-				s, records := profilePath(b, c, p, time.Minute, outermostCounting) // The target is then 18 samples.
+				s, records := profilePath(b, c, p, 3*time.Minute, outermostCounting) // The target is then 54 samples.
 				b.Logf("%d records, %.1f s of CPU, counting %s%s", records, float64(s.total)/1e9, s.withMargin(s.instrumentation), s.functions())
 				checkResult(b, p.name+": counting of clients", s.percent(s.instrumentation), "% of CPU", atMost(0.3))
 			}
