@@ -93,7 +93,7 @@ func (c *securedCluster) listClients(t *testing.T, req *streamhousev1.ListClient
 // Each client is one line, with its own user, software, topics and amounts. The subtests build on each other.
 func TestViewOfClients(t *testing.T) {
 	t.Parallel()
-	c := startSecuredCluster(t, oneStableShard, map[string]string{"log-level": "debug", "metrics-clients": ".*"})
+	c := startSecuredCluster(t, oneStableShard, map[string]string{"log-level": "debug", "metrics-clients": "(?s).*"})
 	libraries := []struct {
 		name, protocol, software string
 		start                    func(*testing.T, halver)
