@@ -166,7 +166,7 @@ func (c *Coordinator) withMixedMember(name string, by classic.MemberRef, f func(
 			err = classic.ErrFencedInstance
 		case m == nil || by.InstanceID != "" && holder == nil:
 			err = ErrUnknownMember
-		case m.sequence == 0 && by.Generation == m.epoch+1:
+		case m.sequence == 0 && by.Generation > m.epoch:
 			result = classic.ErrRebalancing // the classic group started this generation while its conversion was in flight
 		case by.Generation != m.epoch:
 			err = classic.ErrIllegalGeneration

@@ -280,6 +280,24 @@ func TestGenerationThatStartsDuringTheConversionOnlyCausesARejoin(t *testing.T) 
 	require.ErrorIs(t, err, ErrUnknownMember)
 }
 
+// After a return to the classic protocol, the next generation is more than one above the epoch of the members.
+func TestGenerationThatAConversionInterruptsCostsNoPartitionsAfterAReturn(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	f.joinConsumer("k")
+	f.leave("k")
+	returned, err := f.classic.Describe("g")
+	require.NoError(t, err)
+	next := returned.Generation + 1
+
+	f.joinConsumer("l")
+	require.ErrorIs(t, f.beat("a", next), classic.ErrRebalancing)
+	f.leave("l")
+	require.False(t, f.hasConsumers("g"))
+	require.ErrorIs(t, f.beat("a", next), classic.ErrRebalancing, "the group may return before the member's SyncGroup arrives")
+	require.ErrorIs(t, f.beat("a", 4), classic.ErrIllegalGeneration)
+}
+
 func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()

@@ -133,6 +133,8 @@ func (g *liveGroup) check(by MemberRef) (*member, error) {
 	switch {
 	case m == nil || by.InstanceID != "" && m.InstanceID != by.InstanceID:
 		return nil, ErrUnknownMember
+	case m.Epoch != 0 && by.Generation > m.Epoch:
+		return nil, ErrRebalancing // the member joined a generation that the conversion to the consumer protocol interrupted
 	case m.joinWaiter == nil && by.Generation != g.generationOf(m):
 		return nil, ErrIllegalGeneration
 	default:
