@@ -38,8 +38,8 @@ SUBMODULES := integration grafana tools/image
 FUZZTIME     ?= 10s
 TEST_TIMEOUT ?= 15m
 # make simulate runs one SEED, a number of SEEDS starting at FIRST, or as many seeds as fit into BUDGET of wall time.
-# FAMILY selects the seeds of one family: log, transactions, moves, mirror, queues, undelete or sick. By default all share
-# the budget.
+# FAMILY selects the seeds of one family: log, transactions, moves, mirror, queues, undelete, protocols or sick. By default
+# all share the budget.
 FAMILY       ?=
 SEED         ?= 0
 SEEDS        ?= 0

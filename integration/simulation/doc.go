@@ -36,7 +36,12 @@
 //
 //	make simulate FAMILY=undelete SEEDS=100
 //
-// Sick runs (SickPlan) are the seventh family. One long fault leaves a node alive but sick, or affects all nodes
+// Protocol runs (ProtocolPlan) are the seventh family. Members of the classic protocol, of the consumer protocol and of
+// the Go client come and go in one consumer group, and faults strike at its conversions.
+//
+//	make simulate FAMILY=protocols SEEDS=100
+//
+// Sick runs (SickPlan) are the eighth family. One long fault leaves a node alive but sick, or affects all nodes
 // equally. While it lasts, the run checks that writes make progress, where the leaders are, and which node the status
 // names.
 //

@@ -8,7 +8,7 @@ import (
 )
 
 var logFamily = seedFamily{
-	name: "log", share: 0.2, regressions: regressionSeeds, coverage: logCoverage, checkCoverage: checkLogCoverage,
+	name: "log", share: 0.17, regressions: regressionSeeds, coverage: logCoverage, checkCoverage: checkLogCoverage,
 	plan: func(seed uint64) fmt.Stringer { return NewPlan(seed) },
 	run:  func(seed uint64, dir string, trace *Trace) *Result { return Run(NewPlan(seed), dir, trace) },
 }

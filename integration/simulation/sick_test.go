@@ -8,7 +8,7 @@ import (
 )
 
 var sickFamily = seedFamily{
-	name: "sick", share: 0.2, regressions: sickRegressionSeeds, checkCoverage: checkSickCoverage,
+	name: "sick", share: 0.17, regressions: sickRegressionSeeds, checkCoverage: checkSickCoverage,
 	plan: func(seed uint64) fmt.Stringer { return NewSickPlan(seed) },
 	run:  func(seed uint64, dir string, trace *Trace) *Result { return RunSick(NewSickPlan(seed), dir, trace) },
 }

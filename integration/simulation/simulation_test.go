@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	family        = flag.String("family", "", "run only one family of seeds: log, transactions, moves, mirror, queues, undelete or sick")
+	family        = flag.String("family", "", "run only one family of seeds: log, transactions, moves, mirror, queues, undelete, protocols or sick")
 	oneSeed       = flag.Uint64("seed", 0, "run only this seed")
 	seeds         = flag.Int("seeds", 0, "number of seeds to run; 0 runs seeds until -budget is used up")
 	firstSeed     = flag.Uint64("first", 1, "the first seed")
@@ -49,10 +49,10 @@ const maxUndecided = 0.02
 
 // TestSimulation runs the regression seeds of each family, followed by new seeds. The families share the budget.
 func TestSimulation(t *testing.T) {
-	families := []seedFamily{logFamily, transactionFamily, moveFamily, mirrorFamily, queueFamily, undeleteFamily, sickFamily}
+	families := []seedFamily{logFamily, transactionFamily, moveFamily, mirrorFamily, queueFamily, undeleteFamily, protocolFamily, sickFamily}
 	if *family != "" {
 		families = slices.DeleteFunc(families, func(f seedFamily) bool { return f.name != *family })
-		require.NotEmpty(t, families, "-family is %q; it must be log, transactions, moves, mirror, queues, undelete or sick", *family)
+		require.NotEmpty(t, families, "-family is %q; it must be log, transactions, moves, mirror, queues, undelete, protocols or sick", *family)
 		families[0].share = 1
 	}
 	if *child {

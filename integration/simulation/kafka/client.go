@@ -28,6 +28,8 @@ var (
 type Config struct {
 	Dial    func(ctx context.Context, addr string) (net.Conn, error)
 	Brokers []string
+	// RequestTimeout, if set, replaces the default time for which the client waits for a response.
+	RequestTimeout time.Duration
 	// Rand is used only by the goroutine that calls the client.
 	Rand *rand.Rand
 	// Logf writes to the trace.

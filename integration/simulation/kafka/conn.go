@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -11,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// requestTimeout is how long a client waits for a response before it abandons the connection.
+// requestTimeout is how long a client waits for a response before it abandons the connection, by default.
 const requestTimeout = 1500 * time.Millisecond
 
 var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("simulation"))
@@ -19,6 +20,7 @@ var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("simulation"))
 // conn is a connection with at most one request in flight.
 type conn struct {
 	net.Conn
+	timeout       time.Duration
 	correlationID int32
 }
 
@@ -30,7 +32,7 @@ func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	cn := &conn{Conn: raw}
+	cn := &conn{Conn: raw, timeout: cmp.Or(c.cfg.RequestTimeout, requestTimeout)}
 	if _, err := cn.roundTrip(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
 		return nil, errors.Join(err, cn.Close())
 	}
@@ -62,7 +64,7 @@ func (cn *conn) roundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response,
 
 // exchange writes a request and returns the frame of its response.
 func (cn *conn) exchange(ctx context.Context, request []byte) ([]byte, error) {
-	if err := cn.SetDeadline(time.Now().Add(requestTimeout)); err != nil {
+	if err := cn.SetDeadline(time.Now().Add(cn.timeout)); err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = cn.Close() })()

@@ -1,0 +1,44 @@
+package simulation
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var protocolFamily = seedFamily{
+	name: "protocols", share: 0.06, regressions: protocolRegressionSeeds, checkCoverage: checkProtocolCoverage,
+	plan: func(seed uint64) fmt.Stringer { return NewProtocolPlan(seed) },
+	run: func(seed uint64, dir string, trace *Trace) *Result {
+		return RunProtocols(NewProtocolPlan(seed), dir, trace)
+	},
+}
+
+// protocolRegressionSeeds is like regressionSeeds, for protocol runs.
+var protocolRegressionSeeds = map[uint64]string{
+	96: "a cooperative member lost its partitions, because a conversion interrupted the first generation after a return to the classic protocol",
+}
+
+var minProtocolCoverage = coverageLimits{
+	{upgrades, 1.5},
+	{downgrades, 1.4},
+	{midRebalance, 0.7},
+	{staticChanges, 0.4},
+	{memberCrashes, 0.3},
+	{memberStalls, 0.3},
+	{lostAssignments, 0.2},
+	{restoredSnapshots, 0.3},
+	{fencedInstances, 0.005},
+	{commits, 25},
+	{slotMoves, 1.4},
+}
+
+func checkProtocolCoverage(t *testing.T, total Coverage, seedsRun int) {
+	t.Helper()
+	fmt.Println("protocols:", minProtocolCoverage.format(total))
+	if seedsRun > 1 {
+		require.Positive(t, min(total[upgrades], total[downgrades]), "no group was converted in both directions")
+	}
+	require.Empty(t, minProtocolCoverage.tooRare(total, seedsRun), "these events were too rare")
+}
