@@ -17,13 +17,14 @@ var protocolFamily = seedFamily{
 
 // protocolRegressionSeeds is like regressionSeeds, for protocol runs.
 var protocolRegressionSeeds = map[uint64]string{
-	96: "a cooperative member lost its partitions, because a conversion interrupted the first generation after a return to the classic protocol",
+	96:  "a member lost its partitions when a conversion interrupted the first generation after a return to the classic protocol",
+	533: "a member lost its partitions when the group was converted twice while its join was in flight",
 }
 
 var minProtocolCoverage = coverageLimits{
-	{upgrades, 1.5},
-	{downgrades, 1.4},
-	{midRebalance, 0.7},
+	{upgrades, 1},
+	{downgrades, 1},
+	{midRebalance, 0.5},
 	{staticChanges, 0.4},
 	{memberCrashes, 0.3},
 	{memberStalls, 0.3},

@@ -23,15 +23,26 @@ import (
 // group is converted in the meantime, the first call fails to find the member, and byProtocol starts over.
 func (c *Coordinator) byProtocol(name string, inClassic, inConsumer func() error) (err error) {
 	for range maxConversionAttempts {
+		before := c.lastConversion(name)
 		if !c.hasConsumers(name) {
 			if err = inClassic(); !errors.Is(err, classic.ErrConverted) {
 				return err
 			}
-		} else if err = inConsumer(); !errors.Is(err, ErrUnknownMember) || c.hasConsumers(name) {
+		} else if err = inConsumer(); !errors.Is(err, ErrUnknownMember) || c.hasConsumers(name) && c.lastConversion(name) == before {
 			return err
 		}
 	}
 	return err
+}
+
+// lastConversion returns a number that changes with each conversion of a group, even if another one reverses it.
+func (c *Coordinator) lastConversion(name string) (n uint64) {
+	c.log.Read(func(r *Registry) {
+		if g := r.groups[name]; g != nil {
+			n = g.conversion
+		}
+	})
+	return n
 }
 
 // hasConsumers reports whether a group has members whose partitions the coordinator assigns.

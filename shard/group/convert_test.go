@@ -298,6 +298,23 @@ func TestGenerationThatAConversionInterruptsCostsNoPartitionsAfterAReturn(t *tes
 	require.ErrorIs(t, f.beat("a", 4), classic.ErrIllegalGeneration)
 }
 
+func TestRequestStartsOverIfItsGroupWasConvertedTwice(t *testing.T) {
+	f := newMixedFixture(t)
+	f.startPair()
+	f.joinConsumer("k")
+	attempts := 0
+	err := f.byProtocol("g", func() error { return classic.ErrConverted }, func() error {
+		attempts++
+		if attempts > 1 {
+			return nil
+		}
+		f.leave("k")
+		f.joinConsumer("l")
+		return ErrUnknownMember // the outcome of an entry that was applied between the two conversions
+	})
+	require.NoError(t, err)
+}
+
 func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
