@@ -108,7 +108,8 @@ func FranzGo(tb testing.TB, p process) (stop func() error, err error) {
 		opts = append(opts, kgo.InstanceID(p.instance))
 	}
 	if p.Heartbeat > 0 {
-		opts = append(opts, kgo.HeartbeatInterval(p.Heartbeat))
+		// By default, a member would find a new leader only after five seconds.
+		opts = append(opts, kgo.HeartbeatInterval(p.Heartbeat), kgo.MetadataMinAge(p.Heartbeat))
 	}
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
