@@ -73,7 +73,7 @@ func runMigrationScenarios(t *testing.T, p peer) any {
 
 // note records an observation. The number keeps the observations in order.
 func (g *groupRun) note(step string, results ...any) {
-	g.observed[fmt.Sprintf("%02d %s", len(g.observed), step)] = fmt.Sprint(results)
+	g.observed[fmt.Sprintf("%02d %s", len(g.observed), step)] = fmt.Sprintf("%v", results)
 }
 
 // noteType records how the requests that list and describe groups show the group.

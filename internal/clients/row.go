@@ -32,21 +32,23 @@ type counts [numCounters]int64
 //
 // A caller may keep a Row for any time. If the table has evicted it, its counts go to the row that has replaced it.
 type Row struct {
-	table *Table
-	id    string
-	key   Key
+	// Cache misses are most of the cost of counting, so the fields that every request uses are adjacent. mu guards all
+	// fields but table, id and key.
+	table       *Table
+	mu          sync.Mutex
+	evicted     bool
+	connections int32
+	lastSeenMs  int64
+	topics      []topicEntry // sorted by name
+	totals      counts
 
-	mu               sync.Mutex
-	totals           counts
+	id               string
+	key              Key
 	history          history
 	exported         exportedCounts // the part of totals that the metrics include
-	connections      int32
-	evicted          bool
-	successor        *Row // set on the first use after the eviction
+	successor        *Row           // set on the first use after the eviction
 	firstSeenMs      int64
-	lastSeenMs       int64
 	throttledUntilMs int64
-	topics           []topicEntry // sorted by name
 	groups           []groupEntry // sorted by name
 	lastFailure      *failure
 }
