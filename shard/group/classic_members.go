@@ -81,15 +81,9 @@ func (c *Coordinator) joinMixed(ctx context.Context, j *classic.Join) (res class
 		c.sessions.invite(key, time.Now())
 		return classic.JoinResult{MemberID: key.member, Generation: -1}, classic.ErrMemberIDRequired
 	}
-	var stored Member
-	if j.MemberID != "" {
-		// A member that was removed may still consume its partitions. Unlike Kafka, the coordinator does not accept it as
-		// a new member, which would let it commit for them. The error makes the client drop them.
-		stored, err = c.findConsumer(j.Group, j.MemberID, &j.InstanceID)
-		isNew := j.InstanceID == "" && (len(subscription.Owned) == 0 || c.sessions.get(key).invited)
-		if err != nil && (!isNew || !errors.Is(err, ErrUnknownMember)) {
-			return res, err
-		}
+	stored, err := c.findRejoining(j, subscription)
+	if err != nil {
+		return res, err
 	}
 	view, err := c.viewWith(ctx, subscription.Owned)
 	if err != nil {
@@ -118,6 +112,27 @@ func (c *Coordinator) joinMixed(ctx context.Context, j *classic.Join) (res class
 	})
 	res = classic.JoinResult{MemberID: key.member, Generation: result.Epoch, ProtocolType: classic.ConsumerType, Protocol: protocols[0].Name}
 	return res, nil
+}
+
+// findRejoining returns the member whose id a join has. It returns the zero Member if the join is that of a new one.
+func (c *Coordinator) findRejoining(j *classic.Join, s classic.Subscription) (Member, error) {
+	if j.MemberID == "" {
+		return Member{}, nil
+	}
+	m, err := c.findConsumer(j.Group, j.MemberID, &j.InstanceID)
+	switch {
+	case errors.Is(err, classic.ErrFencedInstance):
+		if holder, _ := c.findConsumer(j.Group, "", &j.InstanceID); holder.Sequence == 0 {
+			return m, ErrUnknownMember // the static member restarted while the conversion was in flight, and must start over
+		}
+	case errors.Is(err, ErrUnknownMember) && j.InstanceID == "":
+		// A member that was removed may still consume its partitions. Unlike Kafka, the coordinator does not accept it
+		// as a new member, which would let it commit for them. The error makes the client drop them.
+		if len(s.Owned) == 0 || c.sessions.get(memberKey{j.Group, j.MemberID}).invited {
+			return m, nil
+		}
+	}
+	return m, err
 }
 
 // checkMixedJoin returns the protocols and the subscription of a classic member, if the coordinator can assign its

@@ -278,6 +278,11 @@ func TestGenerationThatStartsDuringTheConversionOnlyCausesARejoin(t *testing.T) 
 	require.ErrorIs(t, f.beat("a", 6), classic.ErrRebalancing)
 	_, err := f.SyncClassic(t.Context(), "g", classic.MemberRef{MemberID: "b-restarted", InstanceID: "B", Generation: 6}, nil)
 	require.ErrorIs(t, err, ErrUnknownMember)
+	_, err = f.tryJoin("b-restarted", "B")
+	require.ErrorIs(t, err, ErrUnknownMember)
+	f.rejoin("", "B")
+	_, err = f.tryJoin("b", "B")
+	require.ErrorIs(t, err, classic.ErrFencedInstance)
 }
 
 // After a return to the classic protocol, the next generation is more than one above the epoch of the members.
