@@ -46,12 +46,8 @@ func (c *Coordinator) proposeHeartbeat(ctx context.Context, name string, h Heart
 
 // proposeJoin makes one attempt to add a member of the consumer protocol.
 func (c *Coordinator) proposeJoin(ctx context.Context, name string, h Heartbeat) (Result, error) {
-	live, err := c.classic.Describe(name)
-	if err != nil {
-		return Result{}, err
-	}
 	cmd := Command{Group: name, Heartbeat: &h}
-	if stored := (classicStore{c}).LoadClassic(name); len(live.Members) > 0 || stored != nil && len(stored.Members) > 0 {
+	if c.classic.MayHaveMembers(name) {
 		unlock, err := c.lockConversion(ctx, name)
 		if err != nil {
 			return Result{}, err
@@ -122,10 +118,12 @@ func (c *Coordinator) heldByClassic(name, instanceID string) (held bool) {
 // the conversion, the later one is rejected.
 func (c *Coordinator) prepareConversion(ctx context.Context, name string, h *Heartbeat) (*Conversion, error) {
 	handover, err := c.classic.HandOver(name)
-	if errors.Is(err, classic.ErrOpaque) {
+	switch {
+	case errors.Is(err, classic.ErrOpaque):
 		return nil, fmt.Errorf("%w, and %w", ErrClassic, err)
-	}
-	if err != nil || handover == nil {
+	case errors.Is(err, classic.ErrNotCoordinator): // The shard's own error names the new leader.
+		return nil, cmp.Or(c.ready(name), errStaleConversion)
+	case err != nil || handover == nil:
 		return nil, err
 	}
 	var claimed [][]classic.TopicPartitions

@@ -289,15 +289,15 @@ func TestGenerationThatStartsDuringTheConversionOnlyCausesARejoin(t *testing.T) 
 func TestGenerationThatAConversionInterruptsCostsNoPartitionsAfterAReturn(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	f.leave("k")
 	returned, err := f.classic.Describe("g")
 	require.NoError(t, err)
 	next := returned.Generation + 1
 
-	f.joinConsumer("l")
+	f.joinConsumer()
 	require.ErrorIs(t, f.beat("a", next), classic.ErrRebalancing)
-	f.leave("l")
+	f.leave("k")
 	require.False(t, f.hasConsumers("g"))
 	require.ErrorIs(t, f.beat("a", next), classic.ErrRebalancing, "the group may return before the member's SyncGroup arrives")
 	require.ErrorIs(t, f.beat("a", 4), classic.ErrIllegalGeneration)
@@ -306,7 +306,7 @@ func TestGenerationThatAConversionInterruptsCostsNoPartitionsAfterAReturn(t *tes
 func TestRequestStartsOverIfItsGroupWasConvertedTwice(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()
-	f.joinConsumer("k")
+	f.joinConsumer()
 	attempts := 0
 	err := f.byProtocol("g", func() error { return classic.ErrConverted }, func() error {
 		attempts++
@@ -314,7 +314,7 @@ func TestRequestStartsOverIfItsGroupWasConvertedTwice(t *testing.T) {
 			return nil
 		}
 		f.leave("k")
-		f.joinConsumer("l")
+		f.joinConsumer()
 		return ErrUnknownMember // the outcome of an entry that was applied between the two conversions
 	})
 	require.NoError(t, err)

@@ -33,6 +33,17 @@ type HandoverMember struct {
 // ErrOpaque is wrapped by the error for a group whose assignment only its own members can compute.
 var ErrOpaque = errors.New("it cannot be converted to the consumer protocol")
 
+// MayHaveMembers reports whether a group has members in memory or in its stored generation. Unlike HandOver, it neither
+// loads the group nor waits for the lease, so it costs the groups of the consumer protocol little.
+func (c *Coordinator) MayHaveMembers(name string) bool {
+	if stored := c.store.LoadClassic(name); stored != nil && len(stored.Members) > 0 {
+		return true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.groups[name] != nil && len(c.groups[name].members) > 0
+}
+
 // HandOver describes a group for its conversion, or returns nil if it has no members. It changes nothing.
 //
 // A member receives partitions only from a stored generation, so that generation covers all that the members own, also
