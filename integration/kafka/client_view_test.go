@@ -300,7 +300,7 @@ func testHostileNames(t *testing.T, c *securedCluster) {
 	require.Equal(t, map[string]int{"kafka": len(names), "grpc": len(names), "http": len(names)}, namesByProtocol)
 	for what, text := range outputs {
 		for prefix := range names {
-			assert.True(t, strings.Contains(text, prefix), "%s lacks the name %q", what, prefix)
+			assert.Contains(t, text, prefix, "%s lacks the name %q", what, prefix)
 		}
 		for line := range strings.Lines(text) {
 			line = strings.TrimSuffix(line, "\n")
