@@ -139,6 +139,8 @@ type call struct {
 	row    *clients.Row
 	// denialAudited and failureAudited are set once the audit log has a denial or a failed change of this request.
 	denialAudited, failureAudited atomic.Bool
+	// headers is set by SetClientHeaders.
+	headers *headerClient
 	// lastRefresh is the result of the latest metadata refresh. It is reused, so that a request for many resources
 	// needs only one refresh.
 	lastRefresh atomic.Pointer[refreshResult]

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"net/url"
+	"sync/atomic"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/clients"
@@ -30,6 +31,35 @@ func ClientFromHeaders(protocol clients.Protocol, id, userAgent string) Client {
 func SetClient(ctx context.Context, client Client, row *clients.Row) {
 	c := callOf(ctx)
 	c.client, c.row = client, row
+}
+
+// maxCachedHeaderBytes limits the headers that a connection keeps.
+const maxCachedHeaderBytes = 512
+
+// headerClient is the client with the given headers. Once it has a row, it is immutable and shared by a connection's
+// requests.
+type headerClient struct {
+	id, userAgent string
+	client        Client
+	user          string
+	row           *clients.Row
+	cache         *atomic.Value // receives the client with its row; may be nil
+}
+
+// SetClientHeaders is SetClient for the result of ClientFromHeaders. The requests of a connection almost always have
+// the same headers and user, so cache keeps the client and the row of the last one. cache may be nil.
+func SetClientHeaders(ctx context.Context, cache *atomic.Value, protocol clients.Protocol, id, userAgent string) {
+	var h *headerClient
+	if len(id)+len(userAgent) > maxCachedHeaderBytes {
+		cache = nil
+	} else if cache != nil {
+		h, _ = cache.Load().(*headerClient)
+	}
+	if h == nil || h.id != id || h.userAgent != userAgent {
+		h = &headerClient{id: id, userAgent: userAgent, client: ClientFromHeaders(protocol, id, userAgent), cache: cache}
+	}
+	c := callOf(ctx)
+	c.client, c.headers = h.client, h
 }
 
 // ClientRow returns the row in which the request of ctx counts. It is nil, and counts nothing, unless the request's
@@ -62,20 +92,27 @@ func (a *Authorizer) userOf(c *Caller) string {
 }
 
 // CountRequest resolves the row of a request and counts the request in it, unless it has a row already. err is the
-// result of the request's admission, or the error with which the request has failed before that.
+// result of the request's admission, or the error with which the request has failed before that. It reports whether it
+// has resolved the row of a client, which it does at least for the first such request of a connection.
 //
 // A method that needs no credentials counts only as a failed login. Health probes are not clients, and a browser that
 // has yet to sign in is not an anonymous one.
-func (a *Authorizer) CountRequest(ctx context.Context, err error) {
+func (a *Authorizer) CountRequest(ctx context.Context, err error) (resolved bool) {
 	switch c := callOf(ctx); {
 	case c.row != nil:
 	case err != nil && reason.Of(err).Reason == reason.Unauthenticated:
 		c.row = a.ResolveFailedLogin(c.Caller)
 		c.row.CountRequest()
 	case !c.rules.AllowAnonymous && (err == nil || !a.MustAuthenticate(c.Caller)):
-		c.row = a.ResolveClient(c.Caller, c.client)
+		h, user := c.headers, a.userOf(&c.Caller)
+		if resolved = h == nil || h.row == nil || h.user != user; !resolved {
+			c.row = h.row
+		} else if c.row = a.ResolveClient(c.Caller, c.client); h != nil && h.cache != nil {
+			h.cache.Store(&headerClient{h.id, h.userAgent, h.client, user, c.row, h.cache})
+		}
 		c.rules.Count(c.row)
 	}
+	return resolved
 }
 
 // OnDataPath reports whether the method writes records, reads them, or commits a consumer's progress.

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,6 +73,21 @@ func newRejectionFixture(t *testing.T) *rejectionFixture {
 	f := &rejectionFixture{fixture: newFixture(t)}
 	f.cfg.Clients = clients.New(clients.Config{})
 	return f
+}
+
+func TestConnectionCachesItsClientUntilTheIDOrTheUserChanges(t *testing.T) {
+	f := newRejectionFixture(t)
+	var cache atomic.Value
+	for _, c := range []struct {
+		user, id string
+		resolved bool
+	}{{"alice", "a", true}, {"alice", "a", false}, {"alice", "b", true}, {"bob", "b", true}, {"bob", "b", false}} {
+		ctx := f.as(certificateCaller(c.user))
+		SetClientHeaders(ctx, &cache, clients.GRPC, c.id, "lib/1")
+		require.Equal(t, c.resolved, f.CountRequest(ctx, nil), c)
+		key := ClientRow(ctx).Key()
+		require.Equal(t, []string{c.user, c.id, "lib 1"}, []string{key.User, key.Name, key.Software})
+	}
 }
 
 // fail sends a write that fails with the result of run.

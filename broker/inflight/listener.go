@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -53,6 +54,7 @@ type conn struct {
 
 	once    sync.Once // see OncePerConn
 	onClose func()    // set within once
+	cache   atomic.Value
 }
 
 // addr is a client's address. It lets an RPC find its connection through peer.FromContext.
@@ -76,6 +78,14 @@ func OncePerConn(ctx context.Context, open func() (onClose func())) {
 	if c := connOf(ctx); c != nil {
 		c.once.Do(func() { c.onClose = open() })
 	}
+}
+
+// Cache returns a value that the RPCs of one connection share, or nil if the RPC did not arrive through a Listener.
+func Cache(ctx context.Context) *atomic.Value {
+	if c := connOf(ctx); c != nil {
+		return &c.cache
+	}
+	return nil
 }
 
 // RemoteAddr implements net.Conn.

@@ -20,11 +20,12 @@ import (
 
 // countingHooks lists the functions outside of the table of clients that only find a client's row or count in it.
 var countingHooks = symbols{
-	"auth":           {"ClientFromHeaders", "SetClient", "ClientRow", "(*Authorizer).CountRequest"},
-	"broker":         {"(*partitionBatch).count"},
-	"broker/routing": {"PayloadBytes"},
-	"listener/grpc":  {"firstHeader", "(*admission).count"},
-	"listener/kafka": {"(*requestContext).count", "(*requestContext).report"},
+	"auth":            {"ClientFromHeaders", "SetClient", "SetClientHeaders", "ClientRow", "(*Authorizer).CountRequest"},
+	"broker":          {"(*partitionBatch).count"},
+	"broker/inflight": {"Cache"},
+	"broker/routing":  {"PayloadBytes"},
+	"listener/grpc":   {"firstHeader", "(*admission).count"},
+	"listener/kafka":  {"(*requestContext).count", "(*requestContext).report"},
 }
 
 var countingFunc = regexp.MustCompile(`^github\.com/streamhouse/streamhouse/internal/clients\.|` + countingHooks.pattern())

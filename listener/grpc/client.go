@@ -17,7 +17,7 @@ import (
 func withCall(ctx context.Context, caller auth.Caller, info *tap.Info) context.Context {
 	ctx = auth.WithCall(ctx, caller, info.FullMethodName)
 	id, userAgent := firstHeader(info, streamhousev1.ClientIDHeader), firstHeader(info, "user-agent")
-	auth.SetClient(ctx, auth.ClientFromHeaders(clients.GRPC, id, userAgent), nil)
+	auth.SetClientHeaders(ctx, inflight.Cache(ctx), clients.GRPC, id, userAgent)
 	return ctx
 }
 
@@ -31,8 +31,8 @@ func firstHeader(info *tap.Info, name string) string {
 // count counts an RPC whose admission has ended with err. A connection belongs to the client of its first RPC that has
 // one, because only an RPC has credentials and headers.
 func (a *admission) count(ctx context.Context, err error) {
-	a.auth.CountRequest(ctx, err)
-	if row := auth.ClientRow(ctx); row != nil && row.Key().Name != clients.FailedLogins {
+	if a.auth.CountRequest(ctx, err) {
+		row := auth.ClientRow(ctx)
 		inflight.OncePerConn(ctx, func() (onClose func()) {
 			row.CountConnection()
 			row.Attach()
