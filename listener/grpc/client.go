@@ -3,7 +3,6 @@ package grpc
 import (
 	"context"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/tap"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -41,12 +40,9 @@ func (a *admission) count(ctx context.Context, err error) {
 	}
 }
 
-// useGroup is a grpc.UnaryServerInterceptor that lists a group for the clients that read, commit or send heartbeats in
-// it.
-func useGroup(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	res, err := handler(ctx, req)
-	if err == nil && (isConsumer(info.FullMethod) || info.FullMethod == streamhousev1.StreamHouseService_GroupHeartbeat_FullMethodName) {
+// useGroup lists a group for a client that has read, committed or sent a heartbeat in it.
+func useGroup(ctx context.Context, method string, req any) {
+	if isConsumer(method) || method == streamhousev1.StreamHouseService_GroupHeartbeat_FullMethodName {
 		auth.ClientRow(ctx).UseGroup(grpcserver.GroupOf(req))
 	}
-	return res, err
 }

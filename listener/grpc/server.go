@@ -90,7 +90,7 @@ func NewServer(cfg Config) (*Server, error) {
 	s.options = []grpc.ServerOption{
 		grpc.InitialWindowSize(streamWindowBytes), grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.MaxRecvMsgSize(s.maxMessageBytes), g.Codec(), grpc.InTapHandle(own.tap(counter.tap(g, admit))),
-		grpc.ChainUnaryInterceptor(own.unary, s.service.markUnfit, counter.unary, useGroup, g.Unary),
+		grpc.ChainUnaryInterceptor(own.unary, s.service.markUnfit, counter.unary, g.Unary),
 		grpc.ChainStreamInterceptor(counter.stream, admit.stream, g.Stream),
 	}
 	if cfg.TracerProvider != nil {
