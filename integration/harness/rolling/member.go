@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -128,10 +130,12 @@ func FranzGo(tb testing.TB, p process) (stop func() error, err error) {
 		if len(ends) > 0 && cl.CommitRecords(ctx, fetches.Records()...) == nil {
 			p.reportCommits(ends)
 		}
-		if p.Faults { // franz-go also returns the errors from which it recovers.
+		// franz-go also returns the errors from which it recovers, such as those of a connection to a killed node.
+		err := fetches.Err()
+		if _, disconnected := errors.AsType[*net.OpError](err); p.Faults || disconnected || errors.Is(err, io.EOF) {
 			return nil
 		}
-		return fetches.Err()
+		return err
 	}, func() error {
 		cl.Close()
 		return nil
