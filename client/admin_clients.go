@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -165,7 +167,7 @@ type ClientFinding struct {
 func (a *Admin) ListClients(ctx context.Context, f ClientFilter) (ClientList, error) {
 	order, ok := clientOrders[f.Order]
 	if !ok {
-		return ClientList{}, configError("Order", "%q must be name, write, read, requests, errors, producers or connections", f.Order)
+		return ClientList{}, configError("Order", "%q must be one of %q", f.Order, slices.Sorted(maps.Keys(clientOrders)))
 	}
 	res, err := request(ctx, a.c, idempotent, api.ListClients, &streamhousev1.ListClientsRequest{
 		Name: f.Name, User: f.User, Host: f.Host, Group: f.Group, Topic: f.Topic, SinceMs: f.Since.Milliseconds(), Order: order, Limit: f.Limit,

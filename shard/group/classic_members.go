@@ -23,31 +23,36 @@ import (
 // group is converted in the meantime, the first call fails to find the member, and byProtocol starts over.
 func (c *Coordinator) byProtocol(name string, inClassic, inConsumer func() error) (err error) {
 	for range maxConversionAttempts {
-		before := c.lastConversion(name)
-		if !c.hasConsumers(name) {
+		hasConsumers, before := c.protocolOf(name)
+		if !hasConsumers {
 			if err = inClassic(); !errors.Is(err, classic.ErrConverted) {
 				return err
 			}
-		} else if err = inConsumer(); !errors.Is(err, ErrUnknownMember) || c.hasConsumers(name) && c.lastConversion(name) == before {
+			continue
+		}
+		if err = inConsumer(); !errors.Is(err, ErrUnknownMember) {
+			return err
+		}
+		if hasConsumers, after := c.protocolOf(name); hasConsumers && after == before {
 			return err
 		}
 	}
 	return err
 }
 
-// lastConversion returns a number that changes with each conversion of a group, even if another one reverses it.
-func (c *Coordinator) lastConversion(name string) (n uint64) {
+// protocolOf reports whether a group has members whose partitions the coordinator assigns. conversion changes with each
+// conversion of the group, even if another one reverses it.
+func (c *Coordinator) protocolOf(name string) (hasConsumers bool, conversion uint64) {
 	c.log.Read(func(r *Registry) {
 		if g := r.groups[name]; g != nil {
-			n = g.conversion
+			hasConsumers, conversion = !g.membership.Empty(), g.conversion
 		}
 	})
-	return n
+	return hasConsumers, conversion
 }
 
-// hasConsumers reports whether a group has members whose partitions the coordinator assigns.
-func (c *Coordinator) hasConsumers(name string) (has bool) {
-	c.log.Read(func(r *Registry) { has = r.groups[name] != nil && !r.groups[name].membership.Empty() })
+func (c *Coordinator) hasConsumers(name string) bool {
+	has, _ := c.protocolOf(name)
 	return has
 }
 

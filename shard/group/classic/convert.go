@@ -129,8 +129,8 @@ func (g *liveGroup) resumeAdopted(now time.Time) {
 	if !g.isAdopted() {
 		return
 	}
-	if i := slices.IndexFunc(g.members, func(m *member) bool { return m.Epoch != g.Generation }); i >= 0 {
-		g.prepare(now, g.members[i], "the group returned to the classic protocol")
+	if first := g.members[0]; first.Epoch != g.Generation { // all members have the same epoch
+		g.prepare(now, first, "the group returned to the classic protocol")
 		return
 	}
 	c := new(coverage)
