@@ -320,6 +320,16 @@ func TestRequestStartsOverIfItsGroupWasConvertedTwice(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestClassicJoinThatFindsItsMixedGroupEmptyIsRejected(t *testing.T) {
+	f := newMixedFixture(t)
+	f.joinConsumer()
+	f.leave("k")
+	h := Heartbeat{Sequence: 1, Spec: classicSpec(new(classicMemberOf("a", nil)))}
+	_, err := f.heartbeat(t.Context(), "g", h)
+	require.ErrorIs(t, err, ErrUnknownMember, "the join must start over in the classic coordinator")
+	require.False(t, f.registry.groups["g"].isClassic())
+}
+
 func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {
 	f := newMixedFixture(t)
 	f.startPair()

@@ -210,7 +210,9 @@ func (r *Registry) checkGrowth(name string, h Heartbeat) error {
 		}
 		g = &groupEntry{}
 	}
-	if g.isClassic() {
+	// A classic member cannot start a mixed group. Its entry would convert the group and return it in one step, and a
+	// generation that the classic coordinator has in flight would then overwrite the member's partitions.
+	if g.isClassic() || h.Spec.IsClassic() && g.membership.Empty() {
 		return ErrClassic
 	}
 	return r.checkSize(g.membership.Growth(h))
