@@ -100,6 +100,8 @@ func TestListedObjectInDoubtIsNeverMarkedForDeletion(t *testing.T) {
 	c.cleanUp(nil)
 	c.recoverFrom(nil)
 	require.Equal(t, []string{shared}, c.listed(compactedID))
+	require.True(t, c.view().ObjectInDoubt(shared))
+	require.False(t, c.view().ObjectInDoubt(c.listed(plainID)[0]))
 	c.merge(compactedID, 0, 1)
 	c.cleanUp(nil)
 	require.Contains(t, c.bucket, shared)

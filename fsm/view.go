@@ -218,6 +218,13 @@ func (v *View) ObjectListed(name string) bool {
 	return ok && o.listed()
 }
 
+// ObjectInDoubt reports whether a recovery has found a segment in a known object that may be the only copy of its
+// records. Such an object is left to the operator once the manifest no longer lists it.
+func (v *View) ObjectInDoubt(name string) bool {
+	o, _ := v.objects.Get(name)
+	return o.inDoubt
+}
+
 // ObjectBytes returns the size that an object had when it was committed.
 func (v *View) ObjectBytes(name string) (uint64, bool) {
 	o, ok := v.objects.Get(name)

@@ -85,7 +85,8 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	if err := errors.Join(plan.CheckComplete(), plan.Execute(ctx, s.c.Bucket)); err != nil {
 		return fmt.Errorf("execute the recovery: %w", err)
 	}
-	// The janitor leaves the objects that a recovery did not adopt to the operator.
+	// The janitor leaves the objects that a recovery did not adopt to the operator, also if it adopted other segments
+	// of the same object.
 	names, err := s.c.Bucket.Names(ctx, segmentSuffix)
 	if err != nil {
 		return err
@@ -102,7 +103,7 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	}
 	s.keepForOperator(slices.DeleteFunc(names, func(name string) bool {
 		_, isSealed := sealed[name]
-		return isSealed || plan.View.ObjectKnown(name)
+		return (isSealed || plan.View.ObjectKnown(name)) && !plan.View.ObjectInDoubt(name)
 	})...)
 
 	if s.onRecovery != nil {
