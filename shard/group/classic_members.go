@@ -40,15 +40,15 @@ func (c *Coordinator) byProtocol(name string, inClassic, inConsumer func() error
 	return err
 }
 
-// protocolOf reports whether a group has members whose partitions the coordinator assigns. conversion changes with each
-// conversion of the group, even if another one reverses it.
-func (c *Coordinator) protocolOf(name string) (hasConsumers bool, conversion uint64) {
+// protocolOf reports whether a group has members whose partitions the coordinator assigns. It also returns how often the
+// group was converted, which reveals a conversion even if another one has reversed it.
+func (c *Coordinator) protocolOf(name string) (hasConsumers bool, conversions uint64) {
 	c.log.Read(func(r *Registry) {
 		if g := r.groups[name]; g != nil {
-			hasConsumers, conversion = !g.membership.Empty(), g.conversion
+			hasConsumers, conversions = !g.membership.Empty(), g.conversions
 		}
 	})
-	return hasConsumers, conversion
+	return hasConsumers, conversions
 }
 
 func (c *Coordinator) hasConsumers(name string) bool {

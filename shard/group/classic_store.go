@@ -26,7 +26,7 @@ func (s classicStore) Tenure(name string) (t classic.Tenure, err error) {
 		custody := r.Slots.Of(name)
 		t.Move, err = custody.Move, custody.Check()
 		if g := r.groups[name]; g != nil && err == nil {
-			if t.Epoch, t.Conversion = g.membership.epoch, g.conversion; !g.membership.Empty() {
+			if t.Protocol = g.tenure(); !g.membership.Empty() {
 				err = classic.ErrConverted
 			}
 		}
@@ -35,11 +35,16 @@ func (s classicStore) Tenure(name string) (t classic.Tenure, err error) {
 }
 
 // SaveClassic implements classic.Store.
-func (s classicStore) SaveClassic(ctx context.Context, name string, state *classic.State) error {
-	if s.view().FeatureLevel() < fsm.FeatureLevelClassicGroups {
+func (s classicStore) SaveClassic(ctx context.Context, name string, state *classic.State, tenure classic.ProtocolTenure) error {
+	level := s.view().FeatureLevel()
+	if level < fsm.FeatureLevelClassicGroups {
 		return ErrFeatureLevel
 	}
-	_, err := s.propose(ctx, Command{Group: name, Classic: state, KafkaExpiry: s.kafkaRulesEnabled()})
+	cmd := Command{Group: name, Classic: state, KafkaExpiry: s.kafkaRulesEnabled()}
+	if level >= fsm.FeatureLevelMixedGroups {
+		cmd.Tenure = &tenure
+	}
+	_, err := s.propose(ctx, cmd)
 	return err
 }
 

@@ -38,6 +38,8 @@ type Command struct {
 	Save *Save
 	// Conversion may be set together with a Heartbeat that joins a classic group.
 	Conversion *Conversion
+	// Tenure may be set together with Classic. The generation is then rejected if the group has another tenure.
+	Tenure *classic.ProtocolTenure
 }
 
 // Leave is the command that removes a member from its group; see Group.Leave.
@@ -70,6 +72,9 @@ func (c *Command) Encode() ([]byte, error) {
 		out.Command = &metav1.GroupCommand_Delete{Delete: &metav1.GroupDelete{UnchangedSinceMs: c.Delete.UnchangedSinceMs}}
 	case c.Classic != nil:
 		out.Command = &metav1.GroupCommand_Classic{Classic: c.Classic.Proto()}
+		if t := c.Tenure; t != nil {
+			out.Tenure = &metav1.GroupTenure{Epoch: t.Epoch, Conversions: t.Conversions}
+		}
 	case c.DeleteOffsets != nil:
 		out.Command = &metav1.GroupCommand_Forget{Forget: &metav1.GroupForget{PartitionIds: c.DeleteOffsets}}
 	case c.Native:
@@ -114,6 +119,9 @@ func DecodeCommand(data []byte) (Command, error) {
 		c.Delete = &Delete{UnchangedSinceMs: cmd.Delete.GetUnchangedSinceMs()}
 	case *metav1.GroupCommand_Classic:
 		c.Classic = classic.FromProto(cmd.Classic)
+		if t := in.GetTenure(); t != nil {
+			c.Tenure = &classic.ProtocolTenure{Epoch: t.GetEpoch(), Conversions: t.GetConversions()}
+		}
 	case *metav1.GroupCommand_Forget:
 		c.DeleteOffsets = append([]uint64{}, cmd.Forget.GetPartitionIds()...)
 	case *metav1.GroupCommand_Commit:

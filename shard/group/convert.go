@@ -148,7 +148,7 @@ func (r *Registry) convertToClassic(timeMs int64, g *groupEntry, rebalance bool)
 
 func (r *Registry) noteConversion(g *groupEntry) {
 	r.conversions++
-	g.conversion = r.conversions
+	g.conversions++
 }
 
 // onlyClassic reports whether the group has members, and all of them use the classic protocol.

@@ -48,8 +48,15 @@ func generationOf(number int32, members ...classic.Member) *classic.State {
 
 func (f *mixedFixture) store(s *classic.State) {
 	f.t.Helper()
-	require.NoError(f.t, classicStore{f.Coordinator}.SaveClassic(f.t.Context(), "g", s))
+	require.NoError(f.t, classicStore{f.Coordinator}.SaveClassic(f.t.Context(), "g", s, f.tenure()))
 	f.failOver()
+}
+
+func (f *mixedFixture) tenure() classic.ProtocolTenure {
+	f.t.Helper()
+	tenure, err := classicStore{f.Coordinator}.Tenure("g")
+	require.NoError(f.t, err)
+	return tenure.Protocol
 }
 
 // startPair stores generation 5, in which a and b have two partitions each.
@@ -328,6 +335,38 @@ func TestClassicJoinThatFindsItsMixedGroupEmptyIsRejected(t *testing.T) {
 	_, err := f.heartbeat(t.Context(), "g", h)
 	require.ErrorIs(t, err, ErrUnknownMember, "the join must start over in the classic coordinator")
 	require.False(t, f.registry.groups["g"].isClassic())
+}
+
+func TestDelayedGenerationIsRejectedAfterTheConsumerProtocol(t *testing.T) {
+	for name, tc := range map[string]struct {
+		hasMembers bool
+		interlude  func(*mixedFixture)
+	}{
+		"a member joins and leaves":                {true, func(f *mixedFixture) { f.joinConsumer(); f.leave("k") }},
+		"a member joins and leaves an empty group": {false, func(f *mixedFixture) { f.joinConsumer(); f.leave("k") }},
+		"a static member changes its protocol twice": {true, func(f *mixedFixture) {
+			f.send(ConsumerHeartbeat{MemberID: "k", InstanceID: new("A"), Names: []string{"t"}})
+			f.rejoin("", "A")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newMixedFixture(t)
+			if tc.hasMembers {
+				f.startPair()
+			}
+			for range 2 { // The static member's second round does not even change the epoch.
+				before := f.tenure()
+				tc.interlude(f)
+				f.failOver()
+				store := classicStore{f.Coordinator}
+				stored := store.LoadClassic("g")
+				delayed := generationOf(6, classicMemberOf("b", []int32{0, 1, 2, 3}))
+				require.ErrorIs(t, store.SaveClassic(t.Context(), "g", delayed, before), classic.ErrConverted)
+				require.Same(t, stored, store.LoadClassic("g"))
+			}
+			f.store(generationOf(9, classicMemberOf("b", nil)))
+		})
+	}
 }
 
 func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {

@@ -90,7 +90,8 @@ func TestMemberIsFencedBeforeRemoval(t *testing.T) {
 // for a non-member.
 func TestCommitToClassicGroup(t *testing.T) {
 	c := newCoordinator(t)
-	require.NoError(t, (classicStore{c}).SaveClassic(t.Context(), "g", &classic.State{Generation: 1, Members: []classic.Member{{ID: "a"}}}))
+	generation := &classic.State{Generation: 1, Members: []classic.Member{{ID: "a"}}}
+	require.NoError(t, (classicStore{c}).SaveClassic(t.Context(), "g", generation, classic.ProtocolTenure{}))
 	offsets := []Offset{{PartitionID: 1, Offset: 1}}
 	require.ErrorIs(t, c.CommitOffsets(t.Context(), "g", Committer{MemberID: "gone", Epoch: 1}, offsets), ErrUnknownMember)
 	require.ErrorIs(t, c.CommitOffsets(t.Context(), "g", Committer{}, offsets), ErrNotEmpty)

@@ -110,7 +110,8 @@ var groupUses = map[string]func(f *mirrorFixture) error{
 		if !errors.Is(err, classic.ErrMemberIDRequired) {
 			return err
 		}
-		return classicStore{f.Coordinator}.SaveClassic(f.t.Context(), "g", &classic.State{Generation: 1, Members: []classic.Member{{ID: "a"}}})
+		generation := &classic.State{Generation: 1, Members: []classic.Member{{ID: "a"}}}
+		return classicStore{f.Coordinator}.SaveClassic(f.t.Context(), "g", generation, classic.ProtocolTenure{})
 	},
 }
 

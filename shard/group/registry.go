@@ -74,8 +74,8 @@ type groupEntry struct {
 	mirror      MirrorState
 	// resetMs is when the offsets were first reset since members last committed, or 0. Older offsets are the members'.
 	resetMs int64
-	// conversion is the value of Registry.conversions after the group's last conversion.
-	conversion uint64
+	// conversions counts how often the group has changed its protocol while it had members.
+	conversions uint64
 }
 
 type committedOffset struct {
@@ -105,6 +105,11 @@ func (g *groupEntry) isClassic() bool { return g.classic != nil && len(g.classic
 
 // hadMembers reports whether the group has or has had members.
 func (g *groupEntry) hadMembers() bool { return g.membership.epoch > 0 || g.classic != nil }
+
+// tenure returns the part of a classic coordinator's tenure that the group determines.
+func (g *groupEntry) tenure() classic.ProtocolTenure {
+	return classic.ProtocolTenure{Epoch: g.membership.epoch, Conversions: g.conversions}
+}
 
 // state returns the group's membership.
 func (g *groupEntry) state() State {
@@ -151,7 +156,7 @@ func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
 	case c.Leave != nil:
 		return r.leave(timeMs, c.Group, *c.Leave)
 	case c.Classic != nil:
-		return r.setClassic(timeMs, c.Group, c.Classic, c.KafkaExpiry)
+		return r.setClassic(timeMs, c)
 	case c.Expire != nil:
 		r.expire(c.Group, c.Expire)
 		return Result{}, nil
@@ -275,19 +280,22 @@ func (r *Registry) deleteOffsets(name string, ids []uint64) {
 }
 
 // setClassic stores a generation of a classic group. The generation may have no members.
-func (r *Registry) setClassic(timeMs int64, name string, s *classic.State, kafkaExpiry bool) (Result, error) {
+func (r *Registry) setClassic(timeMs int64, c Command) (Result, error) {
+	name, s := c.Group, c.Classic
 	g := r.groups[name]
 	switch {
 	case g == nil && len(r.groups) >= maxGroups:
 		return Result{}, ErrTooManyGroups
 	case g != nil && !g.membership.Empty():
 		return Result{}, classic.ErrConverted
+	case g != nil && c.Tenure != nil && *c.Tenure != g.tenure():
+		return Result{}, classic.ErrConverted // The group has been in the consumer protocol, which may have moved partitions.
 	}
 	g = r.getOrCreate(name, timeMs)
 	g.noteUsed(timeMs)
 	completed := len(s.Members) > 0 && (g.classic == nil || g.classic.Generation != s.Generation)
 	g.classic, g.changedMs = s, timeMs
-	g.setKafkaExpiry(kafkaExpiry, timeMs)
+	g.setKafkaExpiry(c.KafkaExpiry, timeMs)
 	if g.empty() {
 		g.noteEmptied(timeMs)
 	}

@@ -59,7 +59,7 @@ func memberItems(name string, g *groupEntry) []*metav1.ShardSnapshotItem {
 	state := g.state()
 	header := stateToProto(name, g.changedMs, &state)
 	header.KafkaRules, header.EmptiedMs, header.Mirror = g.kafkaExpiry, g.emptiedMs, g.mirror.proto()
-	header.ResetMs = g.resetMs
+	header.ResetMs, header.Conversions = g.resetMs, g.conversions
 	topics, members := header.GetTopics(), header.GetMembers()
 	header.Topics, header.Members = nil, nil
 	items := []*metav1.ShardSnapshotItem{{Item: &metav1.ShardSnapshotItem_Group{Group: header}}}
@@ -128,7 +128,7 @@ func (r *Registry) startRestoring(item *metav1.ShardGroup) error {
 	}
 	g := r.getOrCreate(name, item.GetChangedMs())
 	g.kafkaExpiry, g.emptiedMs, g.mirror = item.GetKafkaRules(), item.GetEmptiedMs(), mirrorStateFromProto(item.GetMirror())
-	g.resetMs = item.GetResetMs()
+	g.resetMs, g.conversions = item.GetResetMs(), item.GetConversions()
 	r.restoring = item
 	return nil
 }

@@ -60,9 +60,15 @@ type SyncResult struct {
 type Tenure struct {
 	// Move changes whenever the group may have been in another shard.
 	Move uint64
-	// Epoch or Conversion changes whenever the group has had members of the consumer protocol.
-	Epoch      int32
-	Conversion uint64
+	// Protocol changes whenever the group has had members of the consumer protocol.
+	Protocol ProtocolTenure
+}
+
+// ProtocolTenure is the part of a Tenure that the log checks when it applies a generation. Neither field suffices alone:
+// a member that joins an empty group converts nothing, and a static member changes its protocol without a new epoch.
+type ProtocolTenure struct {
+	Epoch       int32
+	Conversions uint64
 }
 
 // Store persists completed generations. It must be safe for concurrent use.
@@ -71,8 +77,9 @@ type Store interface {
 	Ready() error
 	// Tenure returns an error unless the shard holds a group, and ErrConverted while it uses the consumer protocol.
 	Tenure(group string) (Tenure, error)
-	// SaveClassic stores a generation of a group.
-	SaveClassic(ctx context.Context, group string, s *State) error
+	// SaveClassic stores a generation of a group. It returns ErrConverted if the group has had members of the consumer
+	// protocol since the tenure began.
+	SaveClassic(ctx context.Context, group string, s *State, tenure ProtocolTenure) error
 	// LoadClassic returns the latest generation of a group, or nil if there is none.
 	LoadClassic(group string) *State
 	// ClassicGroups returns the names of the groups that have members.

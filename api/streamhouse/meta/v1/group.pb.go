@@ -46,7 +46,9 @@ type GroupCommand struct {
 	// May be set together with a commit or discard_pending. Requires feature level 19.
 	Save *GroupSave `protobuf:"bytes,14,opt,name=save,proto3" json:"save,omitempty"`
 	// May be set together with a heartbeat that joins a classic group. Requires feature level 19.
-	Conversion    *GroupConversion `protobuf:"bytes,15,opt,name=conversion,proto3" json:"conversion,omitempty"`
+	Conversion *GroupConversion `protobuf:"bytes,15,opt,name=conversion,proto3" json:"conversion,omitempty"`
+	// Set together with classic, at feature level 19 or above.
+	Tenure        *GroupTenure `protobuf:"bytes,16,opt,name=tenure,proto3" json:"tenure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +215,13 @@ func (x *GroupCommand) GetConversion() *GroupConversion {
 	return nil
 }
 
+func (x *GroupCommand) GetTenure() *GroupTenure {
+	if x != nil {
+		return x.Tenure
+	}
+	return nil
+}
+
 type isGroupCommand_Command interface {
 	isGroupCommand_Command()
 }
@@ -284,6 +293,60 @@ func (*GroupCommand_Copy) isGroupCommand_Command() {}
 
 func (*GroupCommand_Undo) isGroupCommand_Command() {}
 
+// GroupTenure has the values that the group must still have, because its classic coordinator computed a generation from
+// them. Each is described in ShardGroup.
+type GroupTenure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         int32                  `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Conversions   uint64                 `protobuf:"varint,2,opt,name=conversions,proto3" json:"conversions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupTenure) Reset() {
+	*x = GroupTenure{}
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupTenure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupTenure) ProtoMessage() {}
+
+func (x *GroupTenure) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupTenure.ProtoReflect.Descriptor instead.
+func (*GroupTenure) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *GroupTenure) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *GroupTenure) GetConversions() uint64 {
+	if x != nil {
+		return x.Conversions
+	}
+	return 0
+}
+
 // GroupConversion moves the members of a classic group into the consumer protocol's membership.
 type GroupConversion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -298,7 +361,7 @@ type GroupConversion struct {
 
 func (x *GroupConversion) Reset() {
 	*x = GroupConversion{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -310,7 +373,7 @@ func (x *GroupConversion) String() string {
 func (*GroupConversion) ProtoMessage() {}
 
 func (x *GroupConversion) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[1]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -323,7 +386,7 @@ func (x *GroupConversion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConversion.ProtoReflect.Descriptor instead.
 func (*GroupConversion) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{1}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *GroupConversion) GetGeneration() int32 {
@@ -363,7 +426,7 @@ type GroupKafkaCommit struct {
 
 func (x *GroupKafkaCommit) Reset() {
 	*x = GroupKafkaCommit{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +438,7 @@ func (x *GroupKafkaCommit) String() string {
 func (*GroupKafkaCommit) ProtoMessage() {}
 
 func (x *GroupKafkaCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +451,7 @@ func (x *GroupKafkaCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupKafkaCommit.ProtoReflect.Descriptor instead.
 func (*GroupKafkaCommit) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *GroupKafkaCommit) GetMemberId() string {
@@ -430,7 +493,7 @@ type GroupNativeCommit struct {
 
 func (x *GroupNativeCommit) Reset() {
 	*x = GroupNativeCommit{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +505,7 @@ func (x *GroupNativeCommit) String() string {
 func (*GroupNativeCommit) ProtoMessage() {}
 
 func (x *GroupNativeCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +518,7 @@ func (x *GroupNativeCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupNativeCommit.ProtoReflect.Descriptor instead.
 func (*GroupNativeCommit) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupNativeCommit) GetKind() uint32 {
@@ -483,7 +546,7 @@ type GroupCopy struct {
 
 func (x *GroupCopy) Reset() {
 	*x = GroupCopy{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +558,7 @@ func (x *GroupCopy) String() string {
 func (*GroupCopy) ProtoMessage() {}
 
 func (x *GroupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +571,7 @@ func (x *GroupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCopy.ProtoReflect.Descriptor instead.
 func (*GroupCopy) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GroupCopy) GetState() *GroupMirrorState {
@@ -540,7 +603,7 @@ type GroupMirrorState struct {
 
 func (x *GroupMirrorState) Reset() {
 	*x = GroupMirrorState{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -552,7 +615,7 @@ func (x *GroupMirrorState) String() string {
 func (*GroupMirrorState) ProtoMessage() {}
 
 func (x *GroupMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -565,7 +628,7 @@ func (x *GroupMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMirrorState.ProtoReflect.Descriptor instead.
 func (*GroupMirrorState) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GroupMirrorState) GetMirrorId() string {
@@ -614,7 +677,7 @@ type GroupKafkaOffset struct {
 
 func (x *GroupKafkaOffset) Reset() {
 	*x = GroupKafkaOffset{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +689,7 @@ func (x *GroupKafkaOffset) String() string {
 func (*GroupKafkaOffset) ProtoMessage() {}
 
 func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +702,7 @@ func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupKafkaOffset.ProtoReflect.Descriptor instead.
 func (*GroupKafkaOffset) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GroupKafkaOffset) GetPartitionId() uint64 {
@@ -695,7 +758,7 @@ type GroupExpire struct {
 
 func (x *GroupExpire) Reset() {
 	*x = GroupExpire{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +770,7 @@ func (x *GroupExpire) String() string {
 func (*GroupExpire) ProtoMessage() {}
 
 func (x *GroupExpire) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +783,7 @@ func (x *GroupExpire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupExpire.ProtoReflect.Descriptor instead.
 func (*GroupExpire) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GroupExpire) GetPartitionIds() []uint64 {
@@ -768,7 +831,7 @@ type GroupForget struct {
 
 func (x *GroupForget) Reset() {
 	*x = GroupForget{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +843,7 @@ func (x *GroupForget) String() string {
 func (*GroupForget) ProtoMessage() {}
 
 func (x *GroupForget) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +856,7 @@ func (x *GroupForget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupForget.ProtoReflect.Descriptor instead.
 func (*GroupForget) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GroupForget) GetPartitionIds() []uint64 {
@@ -819,7 +882,7 @@ type ClassicGroup struct {
 
 func (x *ClassicGroup) Reset() {
 	*x = ClassicGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +894,7 @@ func (x *ClassicGroup) String() string {
 func (*ClassicGroup) ProtoMessage() {}
 
 func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +907,7 @@ func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicGroup.ProtoReflect.Descriptor instead.
 func (*ClassicGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClassicGroup) GetGeneration() int32 {
@@ -902,7 +965,7 @@ type ClassicMember struct {
 
 func (x *ClassicMember) Reset() {
 	*x = ClassicMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +977,7 @@ func (x *ClassicMember) String() string {
 func (*ClassicMember) ProtoMessage() {}
 
 func (x *ClassicMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +990,7 @@ func (x *ClassicMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicMember.ProtoReflect.Descriptor instead.
 func (*ClassicMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClassicMember) GetMemberId() string {
@@ -1005,7 +1068,7 @@ type ClassicProtocol struct {
 
 func (x *ClassicProtocol) Reset() {
 	*x = ClassicProtocol{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1080,7 @@ func (x *ClassicProtocol) String() string {
 func (*ClassicProtocol) ProtoMessage() {}
 
 func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1093,7 @@ func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicProtocol.ProtoReflect.Descriptor instead.
 func (*ClassicProtocol) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClassicProtocol) GetName() string {
@@ -1064,7 +1127,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1139,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1152,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupHeartbeat) GetMember() *GroupMemberSpec {
@@ -1155,7 +1218,7 @@ type GroupMemberSpec struct {
 
 func (x *GroupMemberSpec) Reset() {
 	*x = GroupMemberSpec{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1230,7 @@ func (x *GroupMemberSpec) String() string {
 func (*GroupMemberSpec) ProtoMessage() {}
 
 func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1243,7 @@ func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMemberSpec.ProtoReflect.Descriptor instead.
 func (*GroupMemberSpec) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupMemberSpec) GetMemberId() string {
@@ -1285,7 +1348,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1360,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1373,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -1341,7 +1404,7 @@ type GroupLeave struct {
 
 func (x *GroupLeave) Reset() {
 	*x = GroupLeave{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1416,7 @@ func (x *GroupLeave) String() string {
 func (*GroupLeave) ProtoMessage() {}
 
 func (x *GroupLeave) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1429,7 @@ func (x *GroupLeave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLeave.ProtoReflect.Descriptor instead.
 func (*GroupLeave) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupLeave) GetMemberId() string {
@@ -1401,7 +1464,7 @@ type GroupDelete struct {
 
 func (x *GroupDelete) Reset() {
 	*x = GroupDelete{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1476,7 @@ func (x *GroupDelete) String() string {
 func (*GroupDelete) ProtoMessage() {}
 
 func (x *GroupDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1489,7 @@ func (x *GroupDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupDelete.ProtoReflect.Descriptor instead.
 func (*GroupDelete) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupDelete) GetUnchangedSinceMs() int64 {
@@ -1456,14 +1519,16 @@ type ShardGroup struct {
 	// Set only at feature level 14 or above.
 	Mirror *GroupMirrorState `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	// When the offsets were first reset since members last committed. Set only at feature level 19 or above.
-	ResetMs       int64 `protobuf:"varint,11,opt,name=reset_ms,json=resetMs,proto3" json:"reset_ms,omitempty"`
+	ResetMs int64 `protobuf:"varint,11,opt,name=reset_ms,json=resetMs,proto3" json:"reset_ms,omitempty"`
+	// How often the group has changed its protocol while it had members. Set only at feature level 19 or above.
+	Conversions   uint64 `protobuf:"varint,12,opt,name=conversions,proto3" json:"conversions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardGroup) Reset() {
 	*x = ShardGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1540,7 @@ func (x *ShardGroup) String() string {
 func (*ShardGroup) ProtoMessage() {}
 
 func (x *ShardGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1553,7 @@ func (x *ShardGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroup.ProtoReflect.Descriptor instead.
 func (*ShardGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ShardGroup) GetGroup() string {
@@ -1568,6 +1633,13 @@ func (x *ShardGroup) GetResetMs() int64 {
 	return 0
 }
 
+func (x *ShardGroup) GetConversions() uint64 {
+	if x != nil {
+		return x.Conversions
+	}
+	return 0
+}
+
 // ShardGroupMember is the replicated state of one member. It refers to partitions by ID.
 type ShardGroupMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1590,7 +1662,7 @@ type ShardGroupMember struct {
 
 func (x *ShardGroupMember) Reset() {
 	*x = ShardGroupMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1674,7 @@ func (x *ShardGroupMember) String() string {
 func (*ShardGroupMember) ProtoMessage() {}
 
 func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1687,7 @@ func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroupMember.ProtoReflect.Descriptor instead.
 func (*ShardGroupMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ShardGroupMember) GetSpec() *GroupMemberSpec {
@@ -1692,7 +1764,7 @@ var File_streamhouse_meta_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\x1a$streamhouse/meta/v1/group_undo.proto\"\xe0\x06\n" +
+	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\x1a$streamhouse/meta/v1/group_undo.proto\"\x9a\a\n" +
 	"\fGroupCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12C\n" +
 	"\theartbeat\x18\x02 \x01(\v2#.streamhouse.meta.v1.GroupHeartbeatH\x00R\theartbeat\x127\n" +
@@ -1712,8 +1784,12 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x04save\x18\x0e \x01(\v2\x1e.streamhouse.meta.v1.GroupSaveR\x04save\x12D\n" +
 	"\n" +
 	"conversion\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConversionR\n" +
-	"conversionB\t\n" +
-	"\acommand\"\x91\x01\n" +
+	"conversion\x128\n" +
+	"\x06tenure\x18\x10 \x01(\v2 .streamhouse.meta.v1.GroupTenureR\x06tenureB\t\n" +
+	"\acommand\"E\n" +
+	"\vGroupTenure\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x05R\x05epoch\x12 \n" +
+	"\vconversions\x18\x02 \x01(\x04R\vconversions\"\x91\x01\n" +
 	"\x0fGroupConversion\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x05R\n" +
@@ -1814,7 +1890,7 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x12\n" +
 	"\x04away\x18\x03 \x01(\bR\x04away\";\n" +
 	"\vGroupDelete\x12,\n" +
-	"\x12unchanged_since_ms\x18\x01 \x01(\x03R\x10unchangedSinceMs\"\xc0\x03\n" +
+	"\x12unchanged_since_ms\x18\x01 \x01(\x03R\x10unchangedSinceMs\"\xe2\x03\n" +
 	"\n" +
 	"ShardGroup\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
@@ -1831,7 +1907,8 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"emptied_ms\x18\t \x01(\x03R\temptiedMs\x12=\n" +
 	"\x06mirror\x18\n" +
 	" \x01(\v2%.streamhouse.meta.v1.GroupMirrorStateR\x06mirror\x12\x19\n" +
-	"\breset_ms\x18\v \x01(\x03R\aresetMs\"\xdf\x02\n" +
+	"\breset_ms\x18\v \x01(\x03R\aresetMs\x12 \n" +
+	"\vconversions\x18\f \x01(\x04R\vconversions\"\xdf\x02\n" +
 	"\x10ShardGroupMember\x128\n" +
 	"\x04spec\x18\x01 \x01(\v2$.streamhouse.meta.v1.GroupMemberSpecR\x04spec\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x03R\bsequence\x12\x14\n" +
@@ -1857,62 +1934,64 @@ func file_streamhouse_meta_v1_group_proto_rawDescGZIP() []byte {
 	return file_streamhouse_meta_v1_group_proto_rawDescData
 }
 
-var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_streamhouse_meta_v1_group_proto_goTypes = []any{
 	(*GroupCommand)(nil),      // 0: streamhouse.meta.v1.GroupCommand
-	(*GroupConversion)(nil),   // 1: streamhouse.meta.v1.GroupConversion
-	(*GroupKafkaCommit)(nil),  // 2: streamhouse.meta.v1.GroupKafkaCommit
-	(*GroupNativeCommit)(nil), // 3: streamhouse.meta.v1.GroupNativeCommit
-	(*GroupCopy)(nil),         // 4: streamhouse.meta.v1.GroupCopy
-	(*GroupMirrorState)(nil),  // 5: streamhouse.meta.v1.GroupMirrorState
-	(*GroupKafkaOffset)(nil),  // 6: streamhouse.meta.v1.GroupKafkaOffset
-	(*GroupExpire)(nil),       // 7: streamhouse.meta.v1.GroupExpire
-	(*GroupForget)(nil),       // 8: streamhouse.meta.v1.GroupForget
-	(*ClassicGroup)(nil),      // 9: streamhouse.meta.v1.ClassicGroup
-	(*ClassicMember)(nil),     // 10: streamhouse.meta.v1.ClassicMember
-	(*ClassicProtocol)(nil),   // 11: streamhouse.meta.v1.ClassicProtocol
-	(*GroupHeartbeat)(nil),    // 12: streamhouse.meta.v1.GroupHeartbeat
-	(*GroupMemberSpec)(nil),   // 13: streamhouse.meta.v1.GroupMemberSpec
-	(*GroupTopic)(nil),        // 14: streamhouse.meta.v1.GroupTopic
-	(*GroupLeave)(nil),        // 15: streamhouse.meta.v1.GroupLeave
-	(*GroupDelete)(nil),       // 16: streamhouse.meta.v1.GroupDelete
-	(*ShardGroup)(nil),        // 17: streamhouse.meta.v1.ShardGroup
-	(*ShardGroupMember)(nil),  // 18: streamhouse.meta.v1.ShardGroupMember
-	(*GroupUndo)(nil),         // 19: streamhouse.meta.v1.GroupUndo
-	(*GroupSave)(nil),         // 20: streamhouse.meta.v1.GroupSave
+	(*GroupTenure)(nil),       // 1: streamhouse.meta.v1.GroupTenure
+	(*GroupConversion)(nil),   // 2: streamhouse.meta.v1.GroupConversion
+	(*GroupKafkaCommit)(nil),  // 3: streamhouse.meta.v1.GroupKafkaCommit
+	(*GroupNativeCommit)(nil), // 4: streamhouse.meta.v1.GroupNativeCommit
+	(*GroupCopy)(nil),         // 5: streamhouse.meta.v1.GroupCopy
+	(*GroupMirrorState)(nil),  // 6: streamhouse.meta.v1.GroupMirrorState
+	(*GroupKafkaOffset)(nil),  // 7: streamhouse.meta.v1.GroupKafkaOffset
+	(*GroupExpire)(nil),       // 8: streamhouse.meta.v1.GroupExpire
+	(*GroupForget)(nil),       // 9: streamhouse.meta.v1.GroupForget
+	(*ClassicGroup)(nil),      // 10: streamhouse.meta.v1.ClassicGroup
+	(*ClassicMember)(nil),     // 11: streamhouse.meta.v1.ClassicMember
+	(*ClassicProtocol)(nil),   // 12: streamhouse.meta.v1.ClassicProtocol
+	(*GroupHeartbeat)(nil),    // 13: streamhouse.meta.v1.GroupHeartbeat
+	(*GroupMemberSpec)(nil),   // 14: streamhouse.meta.v1.GroupMemberSpec
+	(*GroupTopic)(nil),        // 15: streamhouse.meta.v1.GroupTopic
+	(*GroupLeave)(nil),        // 16: streamhouse.meta.v1.GroupLeave
+	(*GroupDelete)(nil),       // 17: streamhouse.meta.v1.GroupDelete
+	(*ShardGroup)(nil),        // 18: streamhouse.meta.v1.ShardGroup
+	(*ShardGroupMember)(nil),  // 19: streamhouse.meta.v1.ShardGroupMember
+	(*GroupUndo)(nil),         // 20: streamhouse.meta.v1.GroupUndo
+	(*GroupSave)(nil),         // 21: streamhouse.meta.v1.GroupSave
 }
 var file_streamhouse_meta_v1_group_proto_depIdxs = []int32{
-	12, // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
-	15, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
-	16, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
-	9,  // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	8,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
-	2,  // 5: streamhouse.meta.v1.GroupCommand.commit:type_name -> streamhouse.meta.v1.GroupKafkaCommit
-	7,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
-	3,  // 7: streamhouse.meta.v1.GroupCommand.native_commit:type_name -> streamhouse.meta.v1.GroupNativeCommit
-	4,  // 8: streamhouse.meta.v1.GroupCommand.copy:type_name -> streamhouse.meta.v1.GroupCopy
-	19, // 9: streamhouse.meta.v1.GroupCommand.undo:type_name -> streamhouse.meta.v1.GroupUndo
-	20, // 10: streamhouse.meta.v1.GroupCommand.save:type_name -> streamhouse.meta.v1.GroupSave
-	1,  // 11: streamhouse.meta.v1.GroupCommand.conversion:type_name -> streamhouse.meta.v1.GroupConversion
-	18, // 12: streamhouse.meta.v1.GroupConversion.members:type_name -> streamhouse.meta.v1.ShardGroupMember
-	6,  // 13: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	5,  // 14: streamhouse.meta.v1.GroupCopy.state:type_name -> streamhouse.meta.v1.GroupMirrorState
-	6,  // 15: streamhouse.meta.v1.GroupCopy.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	10, // 16: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
-	11, // 17: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
-	13, // 18: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	14, // 19: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	11, // 20: streamhouse.meta.v1.GroupMemberSpec.classic_protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
-	14, // 21: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	18, // 22: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
-	9,  // 23: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	5,  // 24: streamhouse.meta.v1.ShardGroup.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
-	13, // 25: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	13, // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
+	16, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
+	17, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
+	10, // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	9,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
+	3,  // 5: streamhouse.meta.v1.GroupCommand.commit:type_name -> streamhouse.meta.v1.GroupKafkaCommit
+	8,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
+	4,  // 7: streamhouse.meta.v1.GroupCommand.native_commit:type_name -> streamhouse.meta.v1.GroupNativeCommit
+	5,  // 8: streamhouse.meta.v1.GroupCommand.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	20, // 9: streamhouse.meta.v1.GroupCommand.undo:type_name -> streamhouse.meta.v1.GroupUndo
+	21, // 10: streamhouse.meta.v1.GroupCommand.save:type_name -> streamhouse.meta.v1.GroupSave
+	2,  // 11: streamhouse.meta.v1.GroupCommand.conversion:type_name -> streamhouse.meta.v1.GroupConversion
+	1,  // 12: streamhouse.meta.v1.GroupCommand.tenure:type_name -> streamhouse.meta.v1.GroupTenure
+	19, // 13: streamhouse.meta.v1.GroupConversion.members:type_name -> streamhouse.meta.v1.ShardGroupMember
+	7,  // 14: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	6,  // 15: streamhouse.meta.v1.GroupCopy.state:type_name -> streamhouse.meta.v1.GroupMirrorState
+	7,  // 16: streamhouse.meta.v1.GroupCopy.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	11, // 17: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
+	12, // 18: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
+	14, // 19: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	15, // 20: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	12, // 21: streamhouse.meta.v1.GroupMemberSpec.classic_protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
+	15, // 22: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	19, // 23: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
+	10, // 24: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	6,  // 25: streamhouse.meta.v1.ShardGroup.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
+	14, // 26: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_group_proto_init() }
@@ -1939,7 +2018,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_group_proto_rawDesc), len(file_streamhouse_meta_v1_group_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
