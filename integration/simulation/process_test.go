@@ -40,15 +40,13 @@ type seedReport struct {
 	Searches, Undecided int // linearizability checks, and those that timed out
 }
 
-// runProcess runs a seed in a new process, which writes its trace to the given path.
-func runProcess(t *testing.T, f seedFamily, seed uint64, trace string) (report seedReport) {
+// runProcess runs a seed in a new process of the test's binary, which writes its trace to the given path.
+func runProcess(t *testing.T, f seedFamily, seed uint64, binary, trace string) (report seedReport) {
 	t.Helper()
 	dir := memDir(t)
 	for _, suffix := range []string{"", goroutinesSuffix} {
 		require.NoError(t, os.Symlink(trace+suffix, filepath.Join(dir, traceFile+suffix)))
 	}
-	binary, err := os.Executable()
-	require.NoError(t, err)
 	// Without preemption, an endless loop also stops the watchdog. SIGQUIT prints the stacks in that case.
 	ctx, cancel := context.WithTimeout(t.Context(), *stuckTimeout+time.Minute)
 	defer cancel()
@@ -123,11 +121,15 @@ func isolateFromMachine(t *testing.T, seed uint64) {
 	}
 }
 
-// requireReplay runs a seed again, and requires the trace of its first run.
-func requireReplay(t *testing.T, f seedFamily, seed uint64, first string) {
+// requireReplay runs a seed again, and requires the trace of its first run. The binary has a much longer path this time,
+// as it may on another machine.
+func requireReplay(t *testing.T, f seedFamily, seed uint64, binary, first string) {
 	t.Helper()
 	second := first + ".replay"
-	runProcess(t, f, seed, second)
+	link := fmt.Sprintf("%s-%064d", binary, seed)
+	require.NoError(t, os.Link(binary, link))
+	defer func() { require.NoError(t, os.Remove(link)) }()
+	runProcess(t, f, seed, link, second)
 	a, err := os.ReadFile(first)
 	require.NoError(t, err)
 	b, err := os.ReadFile(second)

@@ -92,6 +92,8 @@ func simulate(t *testing.T, f seedFamily, deadline time.Time) {
 // runSeeds runs seeds on all CPUs. It returns the reports of those that passed, and how many of them ran twice.
 func runSeeds(t *testing.T, f seedFamily, chosen iter.Seq[uint64]) (reports []seedReport, replayed int) {
 	t.Helper()
+	binary, err := os.Executable()
+	require.NoError(t, err)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	cpus, started := make(chan struct{}, runtime.GOMAXPROCS(0)), 0
@@ -104,10 +106,10 @@ func runSeeds(t *testing.T, f seedFamily, chosen iter.Seq[uint64]) (reports []se
 			defer func() { <-cpus }()
 			t.Run(fmt.Sprintf("%s/seed=%d", f.name, seed), func(t *testing.T) {
 				trace := tracePath(t, fmt.Sprintf("%s-%d", f.name, seed))
-				report := runProcess(t, f, seed, trace)
+				report := runProcess(t, f, seed, binary, trace)
 				t.Logf("%+v", report)
 				if twice {
-					requireReplay(t, f, seed, trace)
+					requireReplay(t, f, seed, binary, trace)
 				}
 				mu.Lock()
 				defer mu.Unlock()

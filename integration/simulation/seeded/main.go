@@ -1,6 +1,6 @@
 // Command seeded prepares a build of the simulation in which a seed replays. It writes patched copies of a few files of
-// the installed Go runtime to the directory that its argument names, and prints the flags for go test. The installed
-// files do not change.
+// the installed packages runtime and os to the directory that its argument names, and prints the flags for go test. The
+// installed files do not change.
 //
 // If the toolchain cannot be patched, the command says why and prints no flags, so the simulation still runs.
 // docs/internals/adr/0015-simulation.md explains the design.
@@ -18,25 +18,35 @@ import (
 	"strings"
 )
 
-//go:embed runtime.go.txt
-var additions string
+var (
+	//go:embed runtime.go.txt
+	runtimeAdditions string
+	//go:embed os.go.txt
+	osAdditions string
+)
 
-// patches lists the changes to package runtime. They add no lines, so stack traces still match the installed source.
+// patches lists the changes to the installed source. They add no lines, so stack traces still match it.
 var patches = []struct{ file, old, replacement string }{
 	// The hash function of maps and the address of the heap are the same in every process.
-	{"rand.go", "globalRand.state.Init(*seed)", "globalRand.state.Init([32]byte{})"},
+	{"runtime/rand.go", "globalRand.state.Init(*seed)", "globalRand.state.Init([32]byte{})"},
 	// Map iteration, select, simultaneous timers and math/rand draw from the seed.
-	{"synctest.go", "func synctestRun(f func()) {", "func synctestRun(f func()) { seededBubbleStart(); defer seededBubbleEnd()"},
+	{"runtime/synctest.go", "func synctestRun(f func()) {", "func synctestRun(f func()) { seededBubbleStart(); defer seededBubbleEnd()"},
 	// The system monitor preempts goroutines and switches threads by real time.
-	{"proc.go", "\tif haveSysmon {", "\tif haveSysmon && seeded() == \"\" {"},
+	{"runtime/proc.go", "\tif haveSysmon {", "\tif haveSysmon && seeded() == \"\" {"},
 	// Packages are initialized on a locked thread. If one waits, the runtime needs another thread, and whether it finds an
 	// idle one or allocates a new one is a race that shifts all later addresses.
-	{"proc.go", "needUnlock := true", `needUnlock := true; if seeded() != "" { unlockOSThread() }`},
-	{"proc.go", "needUnlock = false", `needUnlock = false; if seeded() != "" { lockOSThread() }`},
+	{"runtime/proc.go", "needUnlock := true", `needUnlock := true; if seeded() != "" { unlockOSThread() }`},
+	{"runtime/proc.go", "needUnlock = false", `needUnlock = false; if seeded() != "" { lockOSThread() }`},
 	// Without preemption, all seeds would run ready goroutines in the same order.
-	{"proc.go", "const randomizeScheduler = raceenabled", "const randomizeScheduler = true"},
+	{"runtime/proc.go", "const randomizeScheduler = raceenabled", "const randomizeScheduler = true"},
 	// A mutex changes the order of its waiters once one of them has waited for a real millisecond.
-	{"sema.go", "func internal_sync_nanotime() int64 {", "func internal_sync_nanotime() int64 { if b := getg().bubble; b != nil { return b.now }"},
+	{"runtime/sema.go", "func internal_sync_nanotime() int64 {", "func internal_sync_nanotime() int64 { if b := getg().bubble; b != nil { return b.now }"},
+	// The host name, the process ID, the path of the binary and the cgroups end up in strings, whose lengths shift all later
+	// addresses. A seed that has failed on one machine could then pass on another.
+	{"os/sys.go", "return hostname()", `if seeded() { return "simulation", nil }; return hostname()`},
+	{"os/exec.go", "return syscall.Getpid()", "if seeded() { return 1 }; return syscall.Getpid()"},
+	{"os/file.go", "return readlink(name)", `if seededHides(name) { return "", ErrNotExist }; return readlink(name)`},
+	{"os/file.go", "f, err := openFileNolog(", "if seededHides(name) { return nil, ErrNotExist }; f, err := openFileNolog("},
 }
 
 func main() {
@@ -54,7 +64,7 @@ func writeOverlay(ctx context.Context, args []string) (string, error) {
 		return "", errors.New("usage: seeded DIRECTORY")
 	}
 	dir := args[0]
-	source, moduleCache, err := locateRuntime(ctx)
+	source, moduleCache, err := locateSource(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -68,7 +78,7 @@ func writeOverlay(ctx context.Context, args []string) (string, error) {
 	err = os.MkdirAll(dir, 0o750)
 	replace := make(map[string]string)
 	for name, text := range files {
-		path := filepath.Join(dir, name+".txt") // the suffix keeps the copies out of ./...
+		path := filepath.Join(dir, strings.ReplaceAll(name, "/", "-")+".txt") // the suffix keeps the copies out of ./...
 		replace[filepath.Join(source, name)] = path
 		err = errors.Join(err, os.WriteFile(path, []byte(text), 0o600))
 	}
@@ -77,18 +87,18 @@ func writeOverlay(ctx context.Context, args []string) (string, error) {
 	return overlay, errors.Join(err, jsonErr, os.WriteFile(overlay, text, 0o600))
 }
 
-func locateRuntime(ctx context.Context) (source, moduleCache string, err error) {
+func locateSource(ctx context.Context) (source, moduleCache string, err error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOMODCACHE").Output()
 	if err != nil {
 		return "", "", fmt.Errorf("go env: %w", err)
 	}
 	root, moduleCache, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-	return filepath.Join(root, "src", "runtime"), moduleCache, nil
+	return filepath.Join(root, "src"), moduleCache, nil
 }
 
-// patch returns the new and the changed files of the runtime in the directory source, by name.
+// patch returns the new and the changed files of the standard library in the directory source, by their relative paths.
 func patch(source string) (map[string]string, error) {
-	files := map[string]string{"zseeded.go": additions}
+	files := map[string]string{"runtime/zseeded.go": runtimeAdditions, "os/zseeded.go": osAdditions}
 	for _, p := range patches {
 		if files[p.file] == "" {
 			text, err := os.ReadFile(filepath.Join(source, p.file))
@@ -98,7 +108,7 @@ func patch(source string) (map[string]string, error) {
 			files[p.file] = string(text)
 		}
 		if n := strings.Count(files[p.file], p.old); n != 1 {
-			return nil, fmt.Errorf("runtime/%s contains %q %d times; expected once", p.file, p.old, n)
+			return nil, fmt.Errorf("%s contains %q %d times; expected once", p.file, p.old, n)
 		}
 		files[p.file] = strings.Replace(files[p.file], p.old, p.replacement, 1)
 	}
