@@ -23,19 +23,34 @@ func (s classicStore) Ready() error {
 // Tenure implements classic.Store.
 func (s classicStore) Tenure(name string) (t classic.Tenure, err error) {
 	s.log.Read(func(r *Registry) {
-		custody := r.Slots.Of(name)
-		t.Move, err = custody.Move, custody.Check()
-		if g := r.groups[name]; g != nil && err == nil {
-			if t.Protocol = g.tenure(); !g.membership.Empty() {
-				err = classic.ErrConverted
-			}
+		t, err = r.tenure(name), r.Slots.Check(name)
+		if g := r.groups[name]; err == nil && g != nil && !g.membership.Empty() {
+			err = classic.ErrConverted
 		}
 	})
 	return t, err
 }
 
+func (r *Registry) tenure(name string) classic.Tenure {
+	t := classic.Tenure{Move: r.Slots.Of(name).Move}
+	if g := r.groups[name]; g != nil {
+		t.Epoch, t.Conversions = g.membership.epoch, g.conversions
+	}
+	return t
+}
+
+// isCurrent reports whether a generation belongs to its group's tenure. The coordinator has checked that too, but its
+// proposal may have been delayed. One without a tenure was proposed below the feature level of conversions.
+func (r *Registry) isCurrent(c Command) bool {
+	now := r.tenure(c.Group)
+	if c.Tenure == nil {
+		return now.Conversions == 0
+	}
+	return *c.Tenure == now
+}
+
 // SaveClassic implements classic.Store.
-func (s classicStore) SaveClassic(ctx context.Context, name string, state *classic.State, tenure classic.ProtocolTenure) error {
+func (s classicStore) SaveClassic(ctx context.Context, name string, state *classic.State, tenure classic.Tenure) error {
 	level := s.view().FeatureLevel()
 	if level < fsm.FeatureLevelClassicGroups {
 		return ErrFeatureLevel

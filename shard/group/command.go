@@ -39,7 +39,7 @@ type Command struct {
 	// Conversion may be set together with a Heartbeat that joins a classic group.
 	Conversion *Conversion
 	// Tenure may be set together with Classic. The generation is then rejected if the group has another tenure.
-	Tenure *classic.ProtocolTenure
+	Tenure *classic.Tenure
 }
 
 // Leave is the command that removes a member from its group; see Group.Leave.
@@ -73,7 +73,7 @@ func (c *Command) Encode() ([]byte, error) {
 	case c.Classic != nil:
 		out.Command = &metav1.GroupCommand_Classic{Classic: c.Classic.Proto()}
 		if t := c.Tenure; t != nil {
-			out.Tenure = &metav1.GroupTenure{Epoch: t.Epoch, Conversions: t.Conversions}
+			out.Tenure = &metav1.GroupTenure{Epoch: t.Epoch, Conversions: t.Conversions, Move: t.Move}
 		}
 	case c.DeleteOffsets != nil:
 		out.Command = &metav1.GroupCommand_Forget{Forget: &metav1.GroupForget{PartitionIds: c.DeleteOffsets}}
@@ -120,7 +120,7 @@ func DecodeCommand(data []byte) (Command, error) {
 	case *metav1.GroupCommand_Classic:
 		c.Classic = classic.FromProto(cmd.Classic)
 		if t := in.GetTenure(); t != nil {
-			c.Tenure = &classic.ProtocolTenure{Epoch: t.GetEpoch(), Conversions: t.GetConversions()}
+			c.Tenure = &classic.Tenure{Epoch: t.GetEpoch(), Conversions: t.GetConversions(), Move: t.GetMove()}
 		}
 	case *metav1.GroupCommand_Forget:
 		c.DeleteOffsets = append([]uint64{}, cmd.Forget.GetPartitionIds()...)

@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 // mixedFixture has the topic "t" with four partitions.
@@ -52,11 +53,11 @@ func (f *mixedFixture) store(s *classic.State) {
 	f.failOver()
 }
 
-func (f *mixedFixture) tenure() classic.ProtocolTenure {
+func (f *mixedFixture) tenure() classic.Tenure {
 	f.t.Helper()
 	tenure, err := classicStore{f.Coordinator}.Tenure("g")
 	require.NoError(f.t, err)
-	return tenure.Protocol
+	return tenure
 }
 
 // startPair stores generation 5, in which a and b have two partitions each.
@@ -337,7 +338,7 @@ func TestClassicJoinThatFindsItsMixedGroupEmptyIsRejected(t *testing.T) {
 	require.False(t, f.registry.groups["g"].isClassic())
 }
 
-func TestDelayedGenerationIsRejectedAfterTheConsumerProtocol(t *testing.T) {
+func TestDelayedGenerationIsRejectedAfterItsTenure(t *testing.T) {
 	for name, tc := range map[string]struct {
 		hasMembers bool
 		interlude  func(*mixedFixture)
@@ -348,25 +349,40 @@ func TestDelayedGenerationIsRejectedAfterTheConsumerProtocol(t *testing.T) {
 			f.send(ConsumerHeartbeat{MemberID: "k", InstanceID: new("A"), Names: []string{"t"}})
 			f.rejoin("", "A")
 		}},
+		"the slot leaves and returns": {true, func(f *mixedFixture) { f.setCustody(f.tenure().Move+2, slots.Held) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newMixedFixture(t)
 			if tc.hasMembers {
 				f.startPair()
 			}
-			for range 2 { // The static member's second round does not even change the epoch.
+			for range 2 {
 				before := f.tenure()
 				tc.interlude(f)
+				custody := f.registry.Slots
 				f.failOver()
+				f.registry.Slots = custody
 				store := classicStore{f.Coordinator}
 				stored := store.LoadClassic("g")
 				delayed := generationOf(6, classicMemberOf("b", []int32{0, 1, 2, 3}))
-				require.ErrorIs(t, store.SaveClassic(t.Context(), "g", delayed, before), classic.ErrConverted)
+				require.ErrorIs(t, store.SaveClassic(t.Context(), "g", delayed, before), classic.ErrRebalancing)
 				require.Same(t, stored, store.LoadClassic("g"))
 			}
 			f.store(generationOf(9, classicMemberOf("b", nil)))
 		})
 	}
+}
+
+func TestGenerationFromBeforeTheUpgradeIsRejectedAfterAConversion(t *testing.T) {
+	f := newMixedFixture(t)
+	old := Command{Group: "g", Classic: generationOf(5, classicMemberOf("a", []int32{0, 1, 2, 3}))}
+	_, err := f.propose(t.Context(), old)
+	require.NoError(t, err)
+	f.failOver()
+	f.joinConsumer()
+	f.leave("k")
+	_, err = f.propose(t.Context(), old)
+	require.ErrorIs(t, err, classic.ErrRebalancing)
 }
 
 func TestStaticMembersChangeProtocolWithoutRebalance(t *testing.T) {

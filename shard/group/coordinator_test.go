@@ -91,7 +91,7 @@ func TestMemberIsFencedBeforeRemoval(t *testing.T) {
 func TestCommitToClassicGroup(t *testing.T) {
 	c := newCoordinator(t)
 	generation := &classic.State{Generation: 1, Members: []classic.Member{{ID: "a"}}}
-	require.NoError(t, (classicStore{c}).SaveClassic(t.Context(), "g", generation, classic.ProtocolTenure{}))
+	require.NoError(t, (classicStore{c}).SaveClassic(t.Context(), "g", generation, classic.Tenure{}))
 	offsets := []Offset{{PartitionID: 1, Offset: 1}}
 	require.ErrorIs(t, c.CommitOffsets(t.Context(), "g", Committer{MemberID: "gone", Epoch: 1}, offsets), ErrUnknownMember)
 	require.ErrorIs(t, c.CommitOffsets(t.Context(), "g", Committer{}, offsets), ErrNotEmpty)

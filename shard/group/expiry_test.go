@@ -56,7 +56,7 @@ func TestExpiryInClassicGroups(t *testing.T) {
 			require.NoError(t, classicStore{f.Coordinator}.SaveClassic(t.Context(), "g", &classic.State{
 				Generation: 1, ProtocolType: tc.protocolType, Protocol: "p",
 				Members: []classic.Member{{ID: "m", Protocols: []classic.Protocol{{Name: "p", Metadata: tc.metadata}}}},
-			}, classic.ProtocolTenure{}))
+			}, classic.Tenure{}))
 			ids := f.expireAfter(2 * testRetention)
 			require.Len(t, ids, tc.remaining)
 			require.Contains(t, ids, used[0])

@@ -111,7 +111,7 @@ var groupUses = map[string]func(f *mirrorFixture) error{
 			return err
 		}
 		generation := &classic.State{Generation: 1, Members: []classic.Member{{ID: "a"}}}
-		return classicStore{f.Coordinator}.SaveClassic(f.t.Context(), "g", generation, classic.ProtocolTenure{})
+		return classicStore{f.Coordinator}.SaveClassic(f.t.Context(), "g", generation, classic.Tenure{})
 	},
 }
 

@@ -106,11 +106,6 @@ func (g *groupEntry) isClassic() bool { return g.classic != nil && len(g.classic
 // hadMembers reports whether the group has or has had members.
 func (g *groupEntry) hadMembers() bool { return g.membership.epoch > 0 || g.classic != nil }
 
-// tenure returns the part of a classic coordinator's tenure that the group determines.
-func (g *groupEntry) tenure() classic.ProtocolTenure {
-	return classic.ProtocolTenure{Epoch: g.membership.epoch, Conversions: g.conversions}
-}
-
 // state returns the group's membership.
 func (g *groupEntry) state() State {
 	s := g.membership.State()
@@ -215,8 +210,8 @@ func (r *Registry) checkGrowth(name string, h Heartbeat) error {
 		}
 		g = &groupEntry{}
 	}
-	// A classic member cannot start a mixed group. Its entry would convert the group and return it in one step, and a
-	// generation that the classic coordinator has in flight would then overwrite the member's partitions.
+	// A classic member cannot start a mixed group. The classic coordinator may already have other members, so the join
+	// must start over there.
 	if g.isClassic() || h.Spec.IsClassic() && g.membership.Empty() {
 		return ErrClassic
 	}
@@ -288,8 +283,8 @@ func (r *Registry) setClassic(timeMs int64, c Command) (Result, error) {
 		return Result{}, ErrTooManyGroups
 	case g != nil && !g.membership.Empty():
 		return Result{}, classic.ErrConverted
-	case g != nil && c.Tenure != nil && *c.Tenure != g.tenure():
-		return Result{}, classic.ErrConverted // The group has been in the consumer protocol, which may have moved partitions.
+	case !r.isCurrent(c):
+		return Result{}, classic.ErrRebalancing // The consumer protocol or another shard may have moved partitions.
 	}
 	g = r.getOrCreate(name, timeMs)
 	g.noteUsed(timeMs)

@@ -60,13 +60,9 @@ type SyncResult struct {
 type Tenure struct {
 	// Move changes whenever the group may have been in another shard.
 	Move uint64
-	// Protocol changes whenever the group has had members of the consumer protocol.
-	Protocol ProtocolTenure
-}
-
-// ProtocolTenure is the part of a Tenure that the log checks when it applies a generation. Neither field suffices alone:
-// a member that joins an empty group converts nothing, and a static member changes its protocol without a new epoch.
-type ProtocolTenure struct {
+	// Epoch or Conversions changes whenever the group has had members of the consumer protocol. Neither suffices alone: a
+	// member that joins an empty group converts nothing, and a static member changes its protocol without a new epoch.
+	// Both start over if the group is deleted.
 	Epoch       int32
 	Conversions uint64
 }
@@ -77,9 +73,8 @@ type Store interface {
 	Ready() error
 	// Tenure returns an error unless the shard holds a group, and ErrConverted while it uses the consumer protocol.
 	Tenure(group string) (Tenure, error)
-	// SaveClassic stores a generation of a group. It returns ErrConverted if the group has had members of the consumer
-	// protocol since the tenure began.
-	SaveClassic(ctx context.Context, group string, s *State, tenure ProtocolTenure) error
+	// SaveClassic stores a generation of a group. It returns an error that wraps ErrRebalancing if the tenure has ended.
+	SaveClassic(ctx context.Context, group string, s *State, tenure Tenure) error
 	// LoadClassic returns the latest generation of a group, or nil if there is none.
 	LoadClassic(group string) *State
 	// ClassicGroups returns the names of the groups that have members.

@@ -30,7 +30,7 @@ type memStore struct {
 
 func (s *memStore) Ready() error { return s.err }
 
-func (s *memStore) SaveClassic(_ context.Context, group string, state *State, _ ProtocolTenure) error {
+func (s *memStore) SaveClassic(_ context.Context, group string, state *State, _ Tenure) error {
 	s.mu.Lock()
 	gate := s.writeGate
 	s.writeGate = nil

@@ -29,7 +29,7 @@ func (c *Coordinator) save(ctx context.Context, name string, g *liveGroup) error
 		return err
 	}
 	if len(s.Members) > 0 || stored != nil && len(stored.Members) > 0 {
-		if err := c.store.SaveClassic(ctx, name, s, g.tenure.Protocol); err != nil {
+		if err := c.store.SaveClassic(ctx, name, s, g.tenure); err != nil {
 			return err
 		}
 	}
@@ -97,7 +97,7 @@ func (c *Coordinator) saveAssigned(ctx context.Context, name string, g *liveGrou
 	if err := c.checkTenure(name, g.tenure); err != nil {
 		return err
 	}
-	if err := c.store.SaveClassic(ctx, name, s, g.tenure.Protocol); err != nil {
+	if err := c.store.SaveClassic(ctx, name, s, g.tenure); err != nil {
 		return err
 	}
 	c.mu.Lock()

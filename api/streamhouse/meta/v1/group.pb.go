@@ -293,12 +293,15 @@ func (*GroupCommand_Copy) isGroupCommand_Command() {}
 
 func (*GroupCommand_Undo) isGroupCommand_Command() {}
 
-// GroupTenure has the values that the group must still have, because its classic coordinator computed a generation from
-// them. Each is described in ShardGroup.
+// GroupTenure has the values that a group had when its classic coordinator loaded it. A generation is rejected if any
+// of them has changed.
 type GroupTenure struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Epoch         int32                  `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Conversions   uint64                 `protobuf:"varint,2,opt,name=conversions,proto3" json:"conversions,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The fields of the same names in ShardGroup.
+	Epoch       int32  `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Conversions uint64 `protobuf:"varint,2,opt,name=conversions,proto3" json:"conversions,omitempty"`
+	// The newest move that the shard has seen for the group's slot.
+	Move          uint64 `protobuf:"varint,3,opt,name=move,proto3" json:"move,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -343,6 +346,13 @@ func (x *GroupTenure) GetEpoch() int32 {
 func (x *GroupTenure) GetConversions() uint64 {
 	if x != nil {
 		return x.Conversions
+	}
+	return 0
+}
+
+func (x *GroupTenure) GetMove() uint64 {
+	if x != nil {
+		return x.Move
 	}
 	return 0
 }
@@ -1786,10 +1796,11 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"conversion\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConversionR\n" +
 	"conversion\x128\n" +
 	"\x06tenure\x18\x10 \x01(\v2 .streamhouse.meta.v1.GroupTenureR\x06tenureB\t\n" +
-	"\acommand\"E\n" +
+	"\acommand\"Y\n" +
 	"\vGroupTenure\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x05R\x05epoch\x12 \n" +
-	"\vconversions\x18\x02 \x01(\x04R\vconversions\"\x91\x01\n" +
+	"\vconversions\x18\x02 \x01(\x04R\vconversions\x12\x12\n" +
+	"\x04move\x18\x03 \x01(\x04R\x04move\"\x91\x01\n" +
 	"\x0fGroupConversion\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x05R\n" +
