@@ -213,8 +213,8 @@ type Reference struct {
 	// DeletedMs is set if all its records were deleted. The reference then waits in the release queue until the janitor
 	// has unsealed it, and its partition may no longer exist.
 	DeletedMs int64
-	// inDoubt is set if a recovery has only inferred the deletion, so that the objects must be left to the operator.
-	inDoubt bool
+	// InDoubt is set if a recovery has only inferred the deletion, so that the objects must be left to the operator.
+	InDoubt bool
 }
 
 // References iterates over all page references, including those in the release queue.

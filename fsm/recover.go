@@ -338,7 +338,7 @@ func (rb *rebuild) deleteReplacedTopic(uuid [16]byte) {
 		return
 	}
 	for _, id := range t.PartitionIDs {
-		rb.queues.enqueueAs(Reference{PartitionID: id, DeletedMs: max(rb.in.TimeMs, 1), inDoubt: true}, rb.partitions[id].Segments)
+		rb.queues.enqueueAs(Reference{PartitionID: id, DeletedMs: max(rb.in.TimeMs, 1), InDoubt: true}, rb.partitions[id].Segments)
 		rb.keepAll(slices.DeleteFunc(rb.listedCandidates(rb.partitions[id]), func(s *candidate) bool { return s.Sealed() }))
 		rb.keepAll(rb.found[id])
 		delete(rb.partitions, id)

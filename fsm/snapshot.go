@@ -266,7 +266,7 @@ func (sw *snapshotWriter) objects(v *View) {
 	for queue := range v.ReleaseQueues() {
 		for i := range queue {
 			sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_ReleasedPage{ReleasedPage: &metav1.ReleasedPageItem{
-				Reference: queue[i].Ref(queue[i].PartitionID), DeletedMs: queue[i].DeletedMs, InDoubt: queue[i].inDoubt,
+				Reference: queue[i].Ref(queue[i].PartitionID), DeletedMs: queue[i].DeletedMs, InDoubt: queue[i].InDoubt,
 			}}})
 		}
 	}

@@ -134,7 +134,7 @@ func (m *mutation) unsealReleased(ref *Reference, parts []Segment, entries []Pag
 	for i := range entries {
 		name, o := entries[i].Object, m.takeFromPage(&entries[i])
 		o.deadSinceMs, o.releasedMs = min(cmp.Or(o.deadSinceMs, ref.DeletedMs), ref.DeletedMs), max(o.releasedMs, ref.DeletedMs)
-		if o.inDoubt = o.inDoubt || ref.inDoubt; o.listed() || o.inDoubt {
+		if o.inDoubt = o.inDoubt || ref.InDoubt; o.listed() || o.inDoubt {
 			m.setObject(name, o)
 			continue
 		}
@@ -145,7 +145,7 @@ func (m *mutation) unsealReleased(ref *Reference, parts []Segment, entries []Pag
 	var rest []Reference
 	for i := range parts {
 		if parts[i].Sealed() {
-			rest = append(rest, Reference{Segment: parts[i], PartitionID: ref.PartitionID, DeletedMs: ref.DeletedMs, inDoubt: ref.inDoubt})
+			rest = append(rest, Reference{Segment: parts[i], PartitionID: ref.PartitionID, DeletedMs: ref.DeletedMs, InDoubt: ref.InDoubt})
 		}
 	}
 	m.replaceReleased(ref, rest)

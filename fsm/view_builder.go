@@ -182,7 +182,7 @@ func (b *viewBuilder) object(name string, o object) {
 func (b *viewBuilder) releasedPage(item *metav1.ReleasedPageItem) {
 	id := item.GetReference().GetEntry().GetPartitionId()
 	queue, _ := b.released.Get(id)
-	ref := Reference{Segment: newReference(item.GetReference()), PartitionID: id, DeletedMs: item.GetDeletedMs(), inDoubt: item.GetInDoubt()}
+	ref := Reference{Segment: newReference(item.GetReference()), PartitionID: id, DeletedMs: item.GetDeletedMs(), InDoubt: item.GetInDoubt()}
 	b.released = b.released.Set(id, append(queue, ref))
 }
 

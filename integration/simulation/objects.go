@@ -40,12 +40,8 @@ func mergeFlags(plan Plan) map[string]string {
 	return flags
 }
 
-// keepForOperator exempts objects from the rule that the janitor deletes all unlisted objects.
-func (s *sim) keepForOperator(names ...string) {
-	for _, name := range names {
-		s.keptObjects.Store(name, true)
-	}
-}
+// keepForOperator exempts an object from the rule that the janitor deletes all unlisted objects.
+func (s *sim) keepForOperator(name string) { s.keptObjects.Store(name, true) }
 
 // takeInventories compares the manifest with the bucket once per second, until the objects that are unlisted at first are
 // deleted or overdue. It takes long enough for all records to be uploaded.

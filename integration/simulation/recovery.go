@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
@@ -16,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
 	"github.com/streamhouse/streamhouse/integration/simulation/trash"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 // inEpoch returns a name that differs after a recovery. A recovery rewinds committed offsets and topic changes, so the
@@ -85,26 +85,12 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	if err := errors.Join(plan.CheckComplete(), plan.Execute(ctx, s.c.Bucket)); err != nil {
 		return fmt.Errorf("execute the recovery: %w", err)
 	}
-	// The janitor leaves the objects that a recovery did not adopt to the operator, also if it adopted other segments
-	// of the same object.
-	names, err := s.c.Bucket.Names(ctx, segmentSuffix)
-	if err != nil {
-		return err
-	}
 	if err := s.checkSealed(ctx, plan.View); err != nil {
 		return fmt.Errorf("check the recovered metadata: %w", err)
 	}
-	sealed, err := s.sealedObjects(ctx, plan.View)
-	if err != nil {
+	if err := s.keepUnadopted(ctx, plan.View); err != nil {
 		return err
 	}
-	if len(sealed) > 0 {
-		s.sealing.count(sealedRecoveries, 1)
-	}
-	s.keepForOperator(slices.DeleteFunc(names, func(name string) bool {
-		_, isSealed := sealed[name]
-		return (isSealed || plan.View.ObjectKnown(name)) && !plan.View.ObjectInDoubt(name)
-	})...)
 
 	if s.onRecovery != nil {
 		s.onRecovery(s.c.Metadata(), plan.View)
@@ -118,6 +104,40 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 		return err
 	}
 	return s.setCleanupPolicy(ctx, s.rand(80), "compact") // the recovery may have interrupted a ChangePolicy fault
+}
+
+// keepUnadopted notes the objects that the janitor leaves to the operator after a recovery. These are the objects that
+// the recovery did not adopt, those of which it adopted only a part, and those whose deletion it has only inferred.
+func (s *sim) keepUnadopted(ctx context.Context, recovered *fsm.View) error {
+	names, err := s.c.Bucket.Names(ctx, segmentSuffix)
+	if err != nil {
+		return err
+	}
+	sealed, err := s.sealedObjects(ctx, recovered)
+	if err != nil {
+		return err
+	}
+	if len(sealed) > 0 {
+		s.sealing.count(sealedRecoveries, 1)
+	}
+	for _, name := range names {
+		if _, isSealed := sealed[name]; !isSealed && !recovered.ObjectKnown(name) || recovered.ObjectInDoubt(name) {
+			s.keepForOperator(name)
+		}
+	}
+	for ref := range recovered.References() {
+		if !ref.InDoubt {
+			continue
+		}
+		entries, err := page.Read(ctx, s.c.Bucket.Direct(), &ref)
+		if err != nil {
+			return err
+		}
+		for i := range entries {
+			s.keepForOperator(entries[i].Object)
+		}
+	}
+	return nil
 }
 
 // uploadedEnds returns the offset at which the manifest ends for each partition.
