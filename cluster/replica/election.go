@@ -75,6 +75,23 @@ func (r *Replica) delayPreVote(req *raft.RequestPreVoteRequest) {
 	}
 }
 
+// candidateID makes Raft consider every candidate, by giving it the ID of a known voter.
+//
+// The library rejects a candidate that is not a voter in this replica's configuration. But that configuration may be
+// the outdated one. If a new voter has the longest log when the leader fails, it votes for nobody else, and a replica
+// that has missed its promotion would never vote for it, so the group would stay without a leader although a quorum is
+// alive. Section 4.1 of Ongaro's dissertation therefore grants votes regardless of the configuration. A removed
+// replica still cannot win against one that has seen its removal, because its log is older. The library uses the ID
+// only for this check, and records a vote by the candidate's address.
+func (r *Replica) candidateID(id []byte) []byte {
+	for _, s := range r.raft.GetConfiguration().Configuration().Servers {
+		if s.Suffrage == raft.Voter {
+			return []byte(s.ID)
+		}
+	}
+	return id
+}
+
 func (r *Replica) setTimeouts(heartbeat, election time.Duration) {
 	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = heartbeat, election })
 	if err != nil {

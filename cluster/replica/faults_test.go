@@ -56,9 +56,6 @@ func TestRemoveMemberDuringPartition(t *testing.T) {
 		old := leader(t, members)
 		conf := old.replica.Status().ConfigurationIndex
 		others := without(members, old)
-		for _, m := range others {
-			requireEntries(t, m, "a") // A replica that has missed the other's promotion would not vote for it.
-		}
 		old.group.network.isolate(old)
 		_, err := old.replica.ChangeMembership(t.Context(), remove, others[0].id, "", conf)
 		require.Error(t, err, "no quorum has agreed")

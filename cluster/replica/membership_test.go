@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
@@ -52,5 +53,81 @@ func TestConnectionsToRemovedReplicasAreClosed(t *testing.T) {
 		}
 		<-time.After(time.Minute)
 		require.Zero(t, open.Load())
+	})
+}
+
+// The new voter has the longest log of the survivors, so only it can win. It needs the vote of a replica that has not
+// seen its promotion.
+func TestVoterThatMissedAPromotionElectsTheNewVoter(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		voters int
+		// known is set if the lagging replica knows the new one as a non-voter.
+		known bool
+	}{
+		"the third voter":                  {2, true},
+		"the fourth voter":                 {3, true},
+		"a voter that is entirely unknown": {3, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newStableGroup(1 << 20)
+				g.network = newProxyNetwork(t, g)
+				members := g.grow(t, tc.voters, WAL)
+				l := leader(t, members)
+				lagging, added := without(members, l)[0], newMember(t, g, "n9/A", WAL)
+				addr := added.tr.Addr().String()
+				if tc.known {
+					changeMembership(t, members, addNonvoter, added.id, addr)
+				}
+				apply(t, members, "a")
+				requireEntries(t, lagging, "a")
+
+				g.network.isolate(lagging)
+				if !tc.known {
+					changeMembership(t, members, addNonvoter, added.id, addr)
+				}
+				_, err := l.replica.ChangeMembership(t.Context(), promote, added.id, addr, l.replica.Status().ConfigurationIndex)
+				require.NoError(t, err)
+				if tc.voters == 3 { // The other old voter sees the promotion, but misses the next entry.
+					other := without(without(members, l), lagging)[0]
+					g.network.isolate(other)
+					last := l.replica.Raft().LastIndex()
+					l.replica.Raft().Apply([]byte("uncommitted"), 0)
+					require.Eventually(t, func() bool { return added.replica.Raft().LastIndex() > last }, waitFor, time.Millisecond)
+					l.close()
+					g.network.heal(other)
+				}
+				l.close()
+				g.network.heal(lagging)
+
+				require.Same(t, added, leader(t, append(without(members, l), added)))
+				require.Eventually(t, func() bool { return len(lagging.replica.Status().Servers) == tc.voters+1 }, waitFor, time.Millisecond)
+			})
+		})
+	}
+}
+
+// A replica that has missed its own removal keeps campaigning. It must neither win nor raise the term, even while the
+// others have no leader.
+func TestRemovedReplicaIsNotElected(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := newStableGroup(1 << 20)
+		g.network = newProxyNetwork(t, g)
+		members := g.grow(t, 3, WAL)
+		apply(t, members, "a")
+		l := leader(t, members)
+		removed, other := without(members, l)[0], without(members, l)[1]
+		requireEntries(t, removed, "a")
+		g.network.isolate(removed)
+		changeMembership(t, members, nodev1.MembershipChange_MEMBERSHIP_CHANGE_REMOVE, removed.id, "")
+		l.close()
+		g.network.heal(removed)
+
+		removedRaft, otherRaft := removed.replica.Raft(), other.replica.Raft() // The last poll may outlast the test.
+		term := otherRaft.CurrentTerm()
+		require.Never(t, func() bool { return removedRaft.CurrentTerm() > term || otherRaft.CurrentTerm() > term }, time.Minute, time.Second)
+		require.Equal(t, raft.Candidate, removedRaft.State())
 	})
 }

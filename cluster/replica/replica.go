@@ -86,7 +86,7 @@ func Open(cfg Config) (*Replica, error) {
 	tr, err := cfg.Transport.Raft(transport.RaftConfig{
 		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log), BeforePreVote: r.delayPreVote,
 		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead, RepeatInterval: cfg.Timeouts.repeatInterval(),
-		HeardLeaderTimeout: 2 * cfg.Timeouts.Heartbeat, VerifySnapshot: cfg.VerifySnapshot,
+		HeardLeaderTimeout: 2 * cfg.Timeouts.Heartbeat, VerifySnapshot: cfg.VerifySnapshot, CandidateID: r.candidateID,
 	})
 	if err != nil {
 		return nil, errors.Join(err, r.Close())

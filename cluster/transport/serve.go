@@ -126,6 +126,9 @@ func (r *RaftTransport) handleNext(buffered *bufio.Reader, dec *codec.Decoder, i
 		if r.cfg.BeforePreVote != nil {
 			r.cfg.BeforePreVote(args)
 		}
+		r.nameCandidate(&args.RPCHeader)
+	case *raft.RequestVoteRequest:
+		r.nameCandidate(&args.RPCHeader)
 	case *raft.TimeoutNowRequest:
 		if r.cfg.OnTimeoutNow != nil {
 			r.cfg.OnTimeoutNow()
@@ -133,6 +136,12 @@ func (r *RaftTransport) handleNext(buffered *bufio.Reader, dec *codec.Decoder, i
 	}
 	response, err := r.dispatch(rpc, r.queue)
 	return handledRPC{response: response}, err
+}
+
+func (r *RaftTransport) nameCandidate(h *raft.RPCHeader) {
+	if r.cfg.CandidateID != nil {
+		h.ID = r.cfg.CandidateID(h.ID)
+	}
 }
 
 // queue passes a request to Raft's main loop.
