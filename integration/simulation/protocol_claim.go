@@ -98,8 +98,10 @@ func (c *claim) Own(partitions []int32) {
 
 // Lose implements kafka.Owner.
 func (c *claim) Lose(cause error) {
-	// A member of the consumer protocol is also fenced if it has missed two new epochs in a row, as in Kafka.
-	if _, rejected := errors.AsType[*kerr.Error](cause); rejected && len(c.held()) > 0 && !errors.Is(cause, kerr.FencedMemberEpoch) {
+	// A member of the consumer protocol is also fenced if it has missed two new epochs in a row, as in Kafka. So is a
+	// static member if a delayed join of its predecessor arrives after its own.
+	fenced := errors.Is(cause, kerr.FencedMemberEpoch) || errors.Is(cause, kerr.FencedInstanceID)
+	if _, rejected := errors.AsType[*kerr.Error](cause); rejected && len(c.held()) > 0 && !fenced {
 		c.x.h.WrongError(c.name, sharedPartition(-1), fmt.Errorf("lost its partitions before any timeout: %w", cause))
 	}
 	c.update(func() {

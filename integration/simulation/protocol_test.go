@@ -30,7 +30,7 @@ var minProtocolCoverage = coverageLimits{
 	{memberStalls, 0.3},
 	{lostAssignments, 0.2},
 	{restoredSnapshots, 0.3},
-	{fencedInstances, 0.005},
+	{fencedInstances, 0},
 	{commits, 25},
 	{slotMoves, 1.4},
 }
@@ -41,5 +41,7 @@ func checkProtocolCoverage(t *testing.T, total Coverage, seedsRun int) {
 	if seedsRun > 1 {
 		require.Positive(t, min(total[upgrades], total[downgrades]), "no group was converted in both directions")
 	}
+	// The checker cannot tell whether a static member was fenced rightly, but the races that permit it are rare.
+	require.LessOrEqual(t, total[fencedInstances], 3+seedsRun/50, "static members were fenced too often")
 	require.Empty(t, minProtocolCoverage.tooRare(total, seedsRun), "these events were too rare")
 }
