@@ -121,8 +121,8 @@ func isolateFromMachine(t *testing.T, seed uint64) {
 	}
 }
 
-// requireReplay runs a seed again, and requires the trace of its first run. The binary has a much longer path this time,
-// as it may on another machine.
+// requireReplay runs a seed again, and requires the trace of its first run. The binary has a much longer path this
+// time, as it may on another machine.
 func requireReplay(t *testing.T, f seedFamily, seed uint64, binary, first string) {
 	t.Helper()
 	second := first + ".replay"

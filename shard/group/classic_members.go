@@ -40,8 +40,8 @@ func (c *Coordinator) byProtocol(name string, inClassic, inConsumer func() error
 	return err
 }
 
-// protocolOf reports whether a group has members whose partitions the coordinator assigns. It also returns how often the
-// group was converted, which reveals a conversion even if another one has reversed it.
+// protocolOf reports whether a group has members whose partitions the coordinator assigns. It also returns how often
+// the group was converted, which reveals a conversion even if another one has reversed it.
 func (c *Coordinator) protocolOf(name string) (hasConsumers bool, conversions uint64) {
 	c.log.Read(func(r *Registry) {
 		if g := r.groups[name]; g != nil {

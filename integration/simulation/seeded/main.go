@@ -41,8 +41,8 @@ var patches = []struct{ file, old, replacement string }{
 	{"runtime/proc.go", "const randomizeScheduler = raceenabled", "const randomizeScheduler = true"},
 	// A mutex changes the order of its waiters once one of them has waited for a real millisecond.
 	{"runtime/sema.go", "func internal_sync_nanotime() int64 {", "func internal_sync_nanotime() int64 { if b := getg().bubble; b != nil { return b.now }"},
-	// The host name, the process ID, the path of the binary and the cgroups end up in strings, whose lengths shift all later
-	// addresses. A seed that has failed on one machine could then pass on another.
+	// The host name, the process ID, the path of the binary and the cgroups end up in strings, whose lengths shift all
+	// later addresses. A seed that has failed on one machine could then pass on another.
 	{"os/sys.go", "return hostname()", `if seeded() { return "simulation", nil }; return hostname()`},
 	{"os/exec.go", "return syscall.Getpid()", "if seeded() { return 1 }; return syscall.Getpid()"},
 	{"os/file.go", "return readlink(name)", `if seededHides(name) { return "", ErrNotExist }; return readlink(name)`},
