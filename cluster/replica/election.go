@@ -80,9 +80,12 @@ func (r *Replica) delayPreVote(req *raft.RequestPreVoteRequest) {
 // The library rejects a candidate that is not a voter in this replica's configuration. But that configuration may be
 // the outdated one. If a new voter has the longest log when the leader fails, it votes for nobody else, and a replica
 // that has missed its promotion would never vote for it, so the group would stay without a leader although a quorum is
-// alive. Section 4.1 of Ongaro's dissertation therefore grants votes regardless of the configuration. A removed
-// replica still cannot win against one that has seen its removal, because its log is older. The library uses the ID
-// only for this check, and records a vote by the candidate's address.
+// alive. Section 4.1 of Ongaro's dissertation therefore grants votes regardless of the configuration. The library
+// uses the ID only for this check, and records a vote by the candidate's address.
+//
+// The check also kept removed replicas out, which the pre-vote does too. A replica that has missed its committed
+// removal loses it, because its log is older. One that has seen its removal campaigns only after a late transfer, and
+// the others reject it while they have a leader.
 func (r *Replica) candidateID(id []byte) []byte {
 	for _, s := range r.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {

@@ -131,3 +131,67 @@ func TestRemovedReplicaIsNotElected(t *testing.T) {
 		require.Equal(t, raft.Candidate, removedRaft.State())
 	})
 }
+
+// The target of a transfer campaigns without a pre-vote, and the others consider it although they have a leader. It
+// may have been removed while the leader's request was delayed.
+func TestLateTransferToARemovedReplicaIsIgnored(t *testing.T) {
+	t.Parallel()
+	for name, missesRemoval := range map[string]bool{"it has seen its removal": false, "it has missed its removal": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newStableGroup(1 << 20)
+				g.network = newProxyNetwork(t, g)
+				members := g.grow(t, 3, WAL)
+				apply(t, members, "a")
+				l := leader(t, members)
+				removed := without(members, l)[0]
+				requireEntries(t, removed, "a")
+				if missesRemoval {
+					g.network.isolate(removed)
+				}
+				changeMembership(t, members, nodev1.MembershipChange_MEMBERSHIP_CHANGE_REMOVE, removed.id, "")
+				<-time.After(g.heartbeat)
+				g.network.heal(removed)
+
+				term := l.replica.Raft().CurrentTerm()
+				require.NoError(t, l.replica.transport.TimeoutNow(raft.ServerID(removed.id), removed.replica.transport.LocalAddr(),
+					&raft.TimeoutNowRequest{RPCHeader: rpcHeader(l)}, &raft.TimeoutNowResponse{}))
+				<-time.After(time.Minute)
+				require.Greater(t, removed.replica.Raft().CurrentTerm(), term, "the removed replica must have campaigned")
+				require.Equal(t, term, l.replica.Raft().CurrentTerm())
+				require.Equal(t, raft.Leader, l.replica.Raft().State())
+			})
+		})
+	}
+}
+
+// Raft gets all candidates under the same ID, so it must tell them apart by their addresses.
+func TestReplicaVotesOnceInATerm(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := newStableGroup(1 << 20)
+		members := g.grow(t, 3, WAL)
+		l := leader(t, members)
+		voter, other := without(members, l)[0], without(members, l)[1]
+		first, second := rpcHeader(l), rpcHeader(other)
+		sender := newMember(t, g, "n9/A", WAL)
+		l.close()
+		other.close()
+		require.Eventually(t, func() bool { return voter.replica.Raft().State() == raft.Candidate }, waitFor, time.Millisecond)
+
+		term := voter.replica.Raft().CurrentTerm()
+		granted := func(candidate raft.RPCHeader) bool {
+			var res raft.RequestVoteResponse
+			require.NoError(t, sender.replica.transport.RequestVote(raft.ServerID(voter.id), voter.replica.transport.LocalAddr(),
+				&raft.RequestVoteRequest{RPCHeader: candidate, Term: term + 1, LastLogTerm: term, LastLogIndex: 1000}, &res))
+			return res.Granted
+		}
+		require.True(t, granted(first))
+		require.False(t, granted(second))
+		require.True(t, granted(first))
+	})
+}
+
+func rpcHeader(from *member) raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.id), Addr: []byte(from.replica.transport.LocalAddr())}
+}

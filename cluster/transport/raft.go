@@ -70,7 +70,8 @@ type RaftConfig struct {
 	VerifySnapshot func(io.Reader) error
 	// BeforePreVote is called before Raft gets a request for a pre-vote, and can delay it. It may be nil.
 	BeforePreVote func(*raft.RequestPreVoteRequest)
-	// CandidateID returns the ID under which Raft gets a candidate's request for a vote or a pre-vote. It may be nil.
+	// CandidateID returns the ID under which Raft gets a candidate's request for a vote or a pre-vote, except in a
+	// leader transfer. It may be nil.
 	CandidateID func(id []byte) []byte
 	// OnDisconnect is called when another replica has closed a connection that it had used. It may be nil and must not
 	// block.

@@ -128,7 +128,11 @@ func (r *RaftTransport) handleNext(buffered *bufio.Reader, dec *codec.Decoder, i
 		}
 		r.nameCandidate(&args.RPCHeader)
 	case *raft.RequestVoteRequest:
-		r.nameCandidate(&args.RPCHeader)
+		// The target of a transfer needs no pre-vote, and deposes a live leader. If it has been removed in the meantime,
+		// only its own ID stops it.
+		if !args.LeadershipTransfer {
+			r.nameCandidate(&args.RPCHeader)
+		}
 	case *raft.TimeoutNowRequest:
 		if r.cfg.OnTimeoutNow != nil {
 			r.cfg.OnTimeoutNow()
