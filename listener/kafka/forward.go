@@ -95,6 +95,13 @@ func (f *forwarding) recordFailure(slot uint32) {
 	}
 }
 
+// stop ends the forwarding for a slot, until this node has coordinated it again.
+func (f *forwarding) stop(slot uint32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.slots, slot)
+}
+
 // timeout returns how long a request for a group in the slot may wait for the new coordinator.
 func (f *forwarding) timeout(slot uint32) time.Duration {
 	f.mu.Lock()
@@ -185,6 +192,11 @@ func (c *requestContext) route(ctx context.Context, a api, req kmsg.Request) (km
 		c.forwardMetrics.failed.Inc()
 		c.log.Debug("failed to forward a request to the new group coordinator", "request", key.Name(), "slot", slot, "error", err)
 		c.forwarding.recordFailure(slot)
+		if key == kmsg.OffsetCommit && reason.Of(err).Reason == reason.OutcomeUnknown {
+			// The commit may still arrive. The new coordinator can tell that it is outdated only if the member's later
+			// commits reach it directly.
+			c.forwarding.stop(slot)
+		}
 	}
 	if res != nil {
 		return res, nil

@@ -3,6 +3,8 @@ package kafka
 import (
 	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +15,8 @@ import (
 	"google.golang.org/grpc"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
 // A member must learn about the new coordinator from a heartbeat while its commits are still being forwarded.
@@ -94,5 +98,78 @@ func TestForwardedRequestsAreCountedByResult(t *testing.T) {
 		start = time.Now()
 		heartbeat(codeNotCoordinator, 2, 3)
 		require.LessOrEqual(t, time.Since(start), probeTimeout, "only the first request waits long on a node that is cut off")
+	})
+}
+
+func memberCommit(epoch int32, offset int64) *kmsg.OffsetCommitRequest {
+	return &kmsg.OffsetCommitRequest{Version: 9, Group: "g", MemberID: "m", Generation: epoch, Topics: []kmsg.OffsetCommitRequestTopic{
+		{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}},
+	}}
+}
+
+func TestDelayedForwardedCommitIsRejected(t *testing.T) {
+	f, coordinator := newGroupFixture(t)
+	c := f.dial(t)
+	join := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}
+	epoch := roundTrip(t, c, join, &kmsg.ConsumerGroupHeartbeatResponse{}).MemberEpoch
+	forward := func(offset int64) error {
+		r := memberCommit(epoch, offset)
+		_, err := f.ServeForwarded(t.Context(), routing.KafkaRequest{Key: r.Key(), Version: r.Version, Body: r.AppendTo(nil)})
+		return err
+	}
+	stored := func() int64 {
+		offsets, err := coordinator.Offsets(t.Context(), "g", nil)
+		require.NoError(t, err)
+		require.Len(t, offsets, 1)
+		return offsets[0].Offset
+	}
+	require.NoError(t, forward(1))
+	require.EqualValues(t, 1, stored())
+	roundTrip(t, c, memberCommit(epoch, 3), &kmsg.OffsetCommitResponse{})
+	require.ErrorIs(t, forward(2), classic.ErrNotCoordinator)
+	require.EqualValues(t, 3, stored())
+}
+
+// silentCoordinator is a peer whose responses never arrive.
+type silentCoordinator struct {
+	nodev1.NodeServiceClient
+
+	requests atomic.Int64
+}
+
+func (c *silentCoordinator) ForwardKafka(
+	ctx context.Context, _ *nodev1.ForwardKafkaRequest, options ...grpc.CallOption,
+) (*nodev1.ForwardKafkaResponse, error) {
+	for _, o := range options {
+		if p, ok := o.(grpc.PeerCallOption); ok {
+			p.PeerAddr.Addr = &net.TCPAddr{} // The address tells the caller that the request was sent.
+		}
+	}
+	c.requests.Add(1)
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestCommitWithUnknownOutcomeEndsForwarding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPipeFixture(t)
+		f.Meta.CreateTopic(t, "t", 1, nil)
+		peer := &silentCoordinator{NodeServiceClient: f.Peers["n2"].NodeServiceClient}
+		f.Peers["n2"].NodeServiceClient = peer
+		shard, c := f.Shards[f.Coordinator(t, "g")], f.connect(t, false)
+		commit := func() int16 {
+			return roundTrip(t, c, memberCommit(1, 0), &kmsg.OffsetCommitResponse{}).Topics[0].Partitions[0].ErrorCode
+		}
+		commit() // served by this node
+
+		shard.Set(func() { shard.LeaderID = "" })
+		require.Equal(t, codeNotCoordinator, commit())
+		shard.Set(func() { shard.LeaderID = "n2/r" })
+		require.Equal(t, codeNotCoordinator, commit())
+		sent := peer.requests.Load()
+		require.Positive(t, sent, "a commit that was never sent does not end forwarding")
+
+		require.Equal(t, codeNotCoordinator, commit())
+		require.Equal(t, sent, peer.requests.Load())
 	})
 }

@@ -53,8 +53,10 @@ func (c *requestContext) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitR
 func (c *requestContext) commitRequest(r *kmsg.OffsetCommitRequest) *broker.OffsetCommit {
 	commit := &broker.OffsetCommit{
 		Group: r.Group, Topics: make([]broker.TopicCommit, len(r.Topics)), AllowPartial: true, SkipRangeCheck: true,
-		KafkaMember: &classic.MemberRef{MemberID: r.MemberID, InstanceID: stringOrEmpty(r.InstanceID), Generation: r.Generation},
-		Reset:       c.fromAdminClient(),
+		KafkaMember: &classic.MemberRef{
+			MemberID: r.MemberID, InstanceID: stringOrEmpty(r.InstanceID), Generation: r.Generation, Forwarded: c.conn == nil,
+		},
+		Reset: c.fromAdminClient(),
 	}
 	nowMs := time.Now().UnixMilli()
 	for i, t := range r.Topics {

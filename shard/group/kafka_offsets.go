@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 	"unicode/utf16"
 
 	"github.com/streamhouse/streamhouse/fsm"
@@ -45,6 +46,9 @@ func (c *Coordinator) commitKafka(ctx context.Context, name string, by classic.M
 	committer, err := c.committer(name, by)
 	if err != nil {
 		return err
+	}
+	if by.Generation >= 0 && !c.sessions.admitCommit(memberKey{name, by.MemberID}, by.Forwarded, time.Now()) {
+		return classic.ErrNotCoordinator
 	}
 	if !c.kafkaRulesEnabled() {
 		return c.commitLegacy(ctx, name, committer, offsets)

@@ -2,10 +2,13 @@ package group
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 func TestKafkaCommitWithOlderEpoch(t *testing.T) {
@@ -59,5 +62,35 @@ func TestKafkaOffsetsSurviveSnapshotAndRecovery(t *testing.T) {
 		require.Equal(t, offsets[:1], got, "gRPC clients see no negative offset")
 		require.Equal(t, []Progress{{Group: "g", PartitionID: ids[0], Committed: 90}}, c.Progress())
 		require.True(t, c.HadMembers("g"))
+	}
+}
+
+func TestForwardedCommitDoesNotOverwriteADirectOne(t *testing.T) {
+	for name, forget := range map[string]func(*kafkaFixture){
+		"a new term": func(f *kafkaFixture) { f.Lead(f.t.Context()) },
+		"a move": func(f *kafkaFixture) {
+			f.setCustody(1, slots.Leaving)
+			f.setCustody(2, slots.Held)
+		},
+		"a long pause": func(f *kafkaFixture) { f.sessions.expired(nil, time.Now().Add(directCommitMemory+time.Second)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newKafkaFixture(t, fsm.FeatureLevel)
+			id := f.createTopic("t", 1)[0]
+			f.send(ConsumerHeartbeat{MemberID: "a", Names: []string{"t"}})
+			f.send(ConsumerHeartbeat{MemberID: "b", Names: []string{"t"}})
+			commit := func(member string, forwarded bool, offset int64) error {
+				by := classic.MemberRef{MemberID: member, Generation: f.member(member).Epoch, Forwarded: forwarded}
+				return f.CommitKafka(t.Context(), "g", by, []Offset{{PartitionID: id, Offset: offset}})
+			}
+			require.NoError(t, commit("a", true, 1))
+			require.NoError(t, commit("a", false, 3))
+			require.ErrorIs(t, commit("a", true, 2), classic.ErrNotCoordinator)
+			require.EqualValues(t, 3, f.registry.position("g", id))
+			require.NoError(t, commit("b", true, 4), "another member may still use the previous coordinator")
+
+			forget(f)
+			require.NoError(t, commit("a", true, 5), "the member may have followed the group to another node")
+		})
 	}
 }

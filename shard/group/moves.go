@@ -157,6 +157,7 @@ func (s *sessions) resetSlots(set *slots.Set, members []knownMember, now time.Ti
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.all, func(key memberKey, _ *session) bool { return set.Has(key.group) })
+	maps.DeleteFunc(s.directCommits, func(key memberKey, _ time.Time) bool { return set.Has(key.group) })
 	for _, m := range members {
 		if set.Has(m.key.group) {
 			s.all[m.key] = &session{lastSeen: now}

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -11,6 +12,9 @@ const (
 	// inheritedGrace extends the sessions that a new coordinator takes over. Until its lease expired, the previous
 	// coordinator may have acknowledged heartbeats that the new one does not know about.
 	inheritedGrace = 2 * time.Second
+	// directCommitMemory is how long a coordinator remembers that a member has sent it a commit. It exceeds the time for
+	// which a connection between two nodes survives without a response.
+	directCommitMemory = 2 * time.Minute
 )
 
 // memberKey identifies a member of a group.
@@ -43,9 +47,14 @@ type session struct {
 type sessions struct {
 	mu  sync.Mutex
 	all map[memberKey]*session // guarded by mu
+	// directCommits has the time of each Kafka member's last commit that was not forwarded. Unlike all, it includes the
+	// members of classic groups. It is guarded by mu.
+	directCommits map[memberKey]time.Time
 }
 
-func newSessions() *sessions { return &sessions{all: make(map[memberKey]*session)} }
+func newSessions() *sessions {
+	return &sessions{all: make(map[memberKey]*session), directCommits: make(map[memberKey]time.Time)}
+}
 
 // knownMember is a member in the replicated state.
 type knownMember struct {
@@ -66,6 +75,7 @@ func (s *sessions) reset(members []knownMember, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.all)
+	clear(s.directCommits)
 	for _, m := range members {
 		s.all[m.key] = &session{lastSeen: now}
 	}
@@ -108,6 +118,19 @@ func (s *sessions) touchLocked(key memberKey, epoch int32, sequence int64, now t
 		sess.lastSeen = now
 	}
 	return nil
+}
+
+// admitCommit reports whether a Kafka member's commit may be stored. A member that has found this coordinator no longer
+// uses the previous one. A commit that arrives from there afterward was delayed between the nodes, and would overwrite
+// a later one. Kafka's commits have no sequence that would reveal this.
+func (s *sessions) admitCommit(key memberKey, forwarded bool, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if forwarded {
+		return s.directCommits[key].IsZero()
+	}
+	s.directCommits[key] = now
+	return true
 }
 
 // get returns a copy of a member's session, or the zero value if it has none.
@@ -209,6 +232,7 @@ func (s *sessions) expired(members []knownMember, now time.Time) []knownMember {
 			delete(s.all, key)
 		}
 	}
+	maps.DeleteFunc(s.directCommits, func(_ memberKey, last time.Time) bool { return now.Sub(last) > directCommitMemory })
 	return out
 }
 

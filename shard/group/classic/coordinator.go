@@ -19,6 +19,8 @@ type MemberRef struct {
 	ProtocolType, Protocol *string
 	// Reason is the client's reason for leaving. It is only logged.
 	Reason string
+	// Forwarded is set for a commit that the group's previous coordinator has forwarded.
+	Forwarded bool
 }
 
 // Join is a request to join a group.
