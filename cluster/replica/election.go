@@ -83,9 +83,10 @@ func (r *Replica) delayPreVote(req *raft.RequestPreVoteRequest) {
 // alive. Section 4.1 of Ongaro's dissertation therefore grants votes regardless of the configuration. The library
 // uses the ID only for this check, and records a vote by the candidate's address.
 //
-// The check also kept removed replicas out, which the pre-vote does too. A replica that has missed its committed
-// removal loses it, because its log is older. One that has seen its removal campaigns only after a late transfer, and
-// the others reject it while they have a leader.
+// Without the check, the pre-vote must keep removed replicas out. A replica that has missed its committed removal
+// loses it, because its log is older. One that has seen its removal campaigns only after a late transfer, and the
+// others reject it while they have a leader. It can win if that leader fails before the replica is closed, which is
+// safe, because it needs a majority of the remaining voters.
 func (r *Replica) candidateID(id []byte) []byte {
 	for _, s := range r.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {

@@ -152,6 +152,7 @@ func TestLateTransferToARemovedReplicaIsIgnored(t *testing.T) {
 				changeMembership(t, members, nodev1.MembershipChange_MEMBERSHIP_CHANGE_REMOVE, removed.id, "")
 				<-time.After(g.heartbeat)
 				g.network.heal(removed)
+				require.Equal(t, missesRemoval, len(removed.replica.Raft().GetConfiguration().Configuration().Servers) == 3)
 
 				term := l.replica.Raft().CurrentTerm()
 				require.NoError(t, l.replica.transport.TimeoutNow(raft.ServerID(removed.id), removed.replica.transport.LocalAddr(),
