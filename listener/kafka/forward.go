@@ -95,13 +95,6 @@ func (f *forwarding) recordFailure(slot uint32) {
 	}
 }
 
-// stop ends the forwarding for a slot, until this node has coordinated it again.
-func (f *forwarding) stop(slot uint32) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.slots, slot)
-}
-
 // timeout returns how long a request for a group in the slot may wait for the new coordinator.
 func (f *forwarding) timeout(slot uint32) time.Duration {
 	f.mu.Lock()
@@ -192,11 +185,6 @@ func (c *requestContext) route(ctx context.Context, a api, req kmsg.Request) (km
 		c.forwardMetrics.failed.Inc()
 		c.log.Debug("failed to forward a request to the new group coordinator", "request", key.Name(), "slot", slot, "error", err)
 		c.forwarding.recordFailure(slot)
-		if key == kmsg.OffsetCommit && reason.Of(err).Reason == reason.OutcomeUnknown {
-			// The commit may still arrive. The new coordinator can tell that it is outdated only if the member's later
-			// commits reach it directly.
-			c.forwarding.stop(slot)
-		}
 	}
 	if res != nil {
 		return res, nil
@@ -230,7 +218,7 @@ func (c *requestContext) handleAsCoordinator(ctx context.Context, slot uint32, a
 }
 
 // forward sends a request to the current coordinator, and waits for one if a leader transfer is in progress. Every
-// forwarded request type is safe to retry.
+// forwarded request type is idempotent.
 func (c *requestContext) forward(ctx context.Context, slot uint32, a api, req kmsg.Request) (res kmsg.Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.forwarding.timeout(slot))
 	defer cancel()

@@ -3,8 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"net"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,7 +14,6 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
 // A member must learn about the new coordinator from a heartbeat while its commits are still being forwarded.
@@ -101,75 +98,46 @@ func TestForwardedRequestsAreCountedByResult(t *testing.T) {
 	})
 }
 
-func memberCommit(epoch int32, offset int64) *kmsg.OffsetCommitRequest {
-	return &kmsg.OffsetCommitRequest{Version: 9, Group: "g", MemberID: "m", Generation: epoch, Topics: []kmsg.OffsetCommitRequestTopic{
-		{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}},
-	}}
-}
-
 func TestDelayedForwardedCommitIsRejected(t *testing.T) {
 	f, coordinator := newGroupFixture(t)
+	coordinator.SetInitialDelay(0)
 	c := f.dial(t)
-	join := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}
-	epoch := roundTrip(t, c, join, &kmsg.ConsumerGroupHeartbeatResponse{}).MemberEpoch
-	forward := func(offset int64) error {
-		r := memberCommit(epoch, offset)
-		_, err := f.ServeForwarded(t.Context(), routing.KafkaRequest{Key: r.Key(), Version: r.Version, Body: r.AppendTo(nil)})
-		return err
+	joined := roundTrip(t, c, &kmsg.JoinGroupRequest{
+		Group: "g", SessionTimeoutMillis: 30_000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+	}, &kmsg.JoinGroupResponse{})
+	sync := &kmsg.SyncGroupRequest{Group: "g", MemberID: joined.MemberID, Generation: joined.Generation}
+	require.Zero(t, roundTrip(t, c, sync, &kmsg.SyncGroupResponse{}).ErrorCode)
+	commit := func(offset int64) *kmsg.OffsetCommitRequest {
+		return &kmsg.OffsetCommitRequest{
+			Version: 2, Group: "g", MemberID: joined.MemberID, Generation: joined.Generation,
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}},
+		}
 	}
-	stored := func() int64 {
+	forward := func(ctx context.Context, offset int64) ([]byte, error) {
+		r := commit(offset)
+		return f.ServeForwarded(ctx, routing.KafkaRequest{Key: r.Key(), Version: r.Version, Body: r.AppendTo(nil)})
+	}
+	requireStored := func(want int64) {
+		t.Helper()
 		offsets, err := coordinator.Offsets(t.Context(), "g", nil)
 		require.NoError(t, err)
 		require.Len(t, offsets, 1)
-		return offsets[0].Offset
+		require.Equal(t, want, offsets[0].Offset)
 	}
-	require.NoError(t, forward(1))
-	require.EqualValues(t, 1, stored())
-	roundTrip(t, c, memberCommit(epoch, 3), &kmsg.OffsetCommitResponse{})
-	require.ErrorIs(t, forward(2), classic.ErrNotCoordinator)
-	require.EqualValues(t, 3, stored())
-}
 
-// silentCoordinator is a peer whose responses never arrive.
-type silentCoordinator struct {
-	nodev1.NodeServiceClient
+	_, err := forward(t.Context(), 2)
+	require.NoError(t, err)
+	requireStored(2)
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, _ = forward(canceled, 1) // Nobody receives this result.
+	requireStored(2)
 
-	requests atomic.Int64
-}
-
-func (c *silentCoordinator) ForwardKafka(
-	ctx context.Context, _ *nodev1.ForwardKafkaRequest, options ...grpc.CallOption,
-) (*nodev1.ForwardKafkaResponse, error) {
-	for _, o := range options {
-		if p, ok := o.(grpc.PeerCallOption); ok {
-			p.PeerAddr.Addr = &net.TCPAddr{} // The address tells the caller that the request was sent.
-		}
-	}
-	c.requests.Add(1)
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
-func TestCommitWithUnknownOutcomeEndsForwarding(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newPipeFixture(t)
-		f.Meta.CreateTopic(t, "t", 1, nil)
-		peer := &silentCoordinator{NodeServiceClient: f.Peers["n2"].NodeServiceClient}
-		f.Peers["n2"].NodeServiceClient = peer
-		shard, c := f.Shards[f.Coordinator(t, "g")], f.connect(t, false)
-		commit := func() int16 {
-			return roundTrip(t, c, memberCommit(1, 0), &kmsg.OffsetCommitResponse{}).Topics[0].Partitions[0].ErrorCode
-		}
-		commit() // served by this node
-
-		shard.Set(func() { shard.LeaderID = "" })
-		require.Equal(t, codeNotCoordinator, commit())
-		shard.Set(func() { shard.LeaderID = "n2/r" })
-		require.Equal(t, codeNotCoordinator, commit())
-		sent := peer.requests.Load()
-		require.Positive(t, sent, "a commit that was never sent does not end forwarding")
-
-		require.Equal(t, codeNotCoordinator, commit())
-		require.Equal(t, sent, peer.requests.Load())
-	})
+	roundTrip(t, c, commit(4), &kmsg.OffsetCommitResponse{})
+	body, err := forward(t.Context(), 3)
+	require.NoError(t, err, "the forwarding node would repeat the commit after an error")
+	res := kmsg.OffsetCommitResponse{Version: 2}
+	require.NoError(t, res.ReadFrom(body))
+	require.Equal(t, codeCoordinatorNotAvailable, res.Topics[0].Partitions[0].ErrorCode)
+	requireStored(4)
 }

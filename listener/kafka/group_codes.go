@@ -132,6 +132,8 @@ func commitCode(err error, version int16) int16 {
 		return codeGroupNotFound
 	case code == codeFencedMemberEpoch:
 		return codeStaleMemberEpoch
+	case errors.Is(err, group.ErrStaleCommit): // NOT_COORDINATOR would make the forwarding node repeat the commit
+		return codeCoordinatorNotAvailable
 	case code == codeGroupNotEmpty: // a member joined while a non-member's commit was in flight
 		return codeUnknownMember
 	default:

@@ -48,7 +48,11 @@ func (c *Coordinator) commitKafka(ctx context.Context, name string, by classic.M
 		return err
 	}
 	if by.Generation >= 0 && !c.sessions.admitCommit(memberKey{name, by.MemberID}, by.Forwarded, time.Now()) {
-		return classic.ErrNotCoordinator
+		return ErrStaleCommit
+	}
+	// If the member's next commit is forwarded too, it follows the cancellation of this one on the same connection.
+	if by.Forwarded && ctx.Err() != nil {
+		return ctx.Err()
 	}
 	if !c.kafkaRulesEnabled() {
 		return c.commitLegacy(ctx, name, committer, offsets)

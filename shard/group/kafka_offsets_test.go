@@ -85,7 +85,7 @@ func TestForwardedCommitDoesNotOverwriteADirectOne(t *testing.T) {
 			}
 			require.NoError(t, commit("a", true, 1))
 			require.NoError(t, commit("a", false, 3))
-			require.ErrorIs(t, commit("a", true, 2), classic.ErrNotCoordinator)
+			require.ErrorIs(t, commit("a", true, 2), ErrStaleCommit)
 			require.EqualValues(t, 3, f.registry.position("g", id))
 			require.NoError(t, commit("b", true, 4), "another member may still use the previous coordinator")
 
