@@ -113,8 +113,7 @@ func TestDelayedForwardedCommitIsRejected(t *testing.T) {
 			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}},
 		}
 	}
-	forward := func(ctx context.Context, offset int64) ([]byte, error) {
-		r := commit(offset)
+	forward := func(ctx context.Context, r *kmsg.OffsetCommitRequest) ([]byte, error) {
 		return f.ServeForwarded(ctx, routing.KafkaRequest{Key: r.Key(), Version: r.Version, Body: r.AppendTo(nil)})
 	}
 	requireStored := func(want int64) {
@@ -125,16 +124,18 @@ func TestDelayedForwardedCommitIsRejected(t *testing.T) {
 		require.Equal(t, want, offsets[0].Offset)
 	}
 
-	_, err := forward(t.Context(), 2)
+	_, err := forward(t.Context(), commit(2))
 	require.NoError(t, err)
 	requireStored(2)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, _ = forward(canceled, 1) // Nobody receives this result.
-	requireStored(2)
+	// A proposal would outlast the canceled call. It goes to another partition, where no later commit can hide it.
+	abandoned := commit(1)
+	abandoned.Topics[0].Partitions[0].Partition = 1
+	_, _ = forward(canceled, abandoned) // Nobody receives this result.
 
 	roundTrip(t, c, commit(4), &kmsg.OffsetCommitResponse{})
-	body, err := forward(t.Context(), 3)
+	body, err := forward(t.Context(), commit(3))
 	require.NoError(t, err, "the forwarding node would repeat the commit after an error")
 	res := kmsg.OffsetCommitResponse{Version: 2}
 	require.NoError(t, res.ReadFrom(body))
