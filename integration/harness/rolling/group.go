@@ -259,6 +259,9 @@ func (g *Group) awaitReads(ctx context.Context, condition func(context.Context) 
 		}
 		stored, err := kadm.NewClient(g.client).FetchOffsets(ctx, g.cfg.Name)
 		if err = errors.Join(err, stored.Error()); err != nil {
+			// franz-go sends this request to a coordinator that refuses connections for as long as its metadata lists that
+			// node, which can be five minutes after the node has left.
+			g.client.ForceMetadataRefresh()
 			return fmt.Errorf("fetch the offsets: %w", err)
 		}
 		if err := g.checkStored(stored); err != nil {
