@@ -2,6 +2,7 @@ package replica
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -84,9 +85,8 @@ func (r *Replica) delayPreVote(req *raft.RequestPreVoteRequest) {
 // uses the ID only for this check, and records a vote by the candidate's address.
 //
 // Without the check, the pre-vote must keep removed replicas out. A replica that has missed its committed removal
-// loses it, because its log is older. One that has seen its removal campaigns only after a late transfer, and the
-// others reject it while they have a leader. It can win if that leader fails before the replica is closed, which is
-// safe, because it needs a majority of the remaining voters.
+// loses it, because its log is older. One that has seen its removal abstains. The target of a late transfer skips
+// the pre-vote once, so that request keeps its ID, and only a voter that has missed the removal considers it.
 func (r *Replica) candidateID(id []byte) []byte {
 	for _, s := range r.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
@@ -94,6 +94,13 @@ func (r *Replica) candidateID(id []byte) []byte {
 		}
 	}
 	return id
+}
+
+// isVoter reports whether this replica is a voter in its own latest configuration.
+func (r *Replica) isVoter() bool {
+	return slices.ContainsFunc(r.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
+		return s.Suffrage == raft.Voter && string(s.ID) == r.cfg.ID
+	})
 }
 
 func (r *Replica) setTimeouts(heartbeat, election time.Duration) {

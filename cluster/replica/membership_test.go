@@ -166,6 +166,34 @@ func TestLateTransferToARemovedReplicaIsIgnored(t *testing.T) {
 	}
 }
 
+// Raft deposes a leader only when it commits its own removal, so a removed replica that wins could keep leading.
+func TestRemovedReplicaDoesNotSucceedAFailedLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := newStableGroup(1 << 20)
+		members := g.grow(t, 4, WAL)
+		l := leader(t, members)
+		removed, voters := without(members, l)[0], without(members, l)[1:]
+		changeMembership(t, members, nodev1.MembershipChange_MEMBERSHIP_CHANGE_REMOVE, removed.id, "")
+		<-time.After(g.heartbeat)
+		require.Equal(t, l.replica.Raft().LastIndex(), removed.replica.Raft().LastIndex(), "its log must be long enough to win")
+		require.NoError(t, l.replica.transport.TimeoutNow(raft.ServerID(removed.id), removed.replica.transport.LocalAddr(),
+			&raft.TimeoutNowRequest{RPCHeader: rpcHeader(l)}, &raft.TimeoutNowResponse{}))
+		<-time.After(g.heartbeat)
+		require.Equal(t, raft.Candidate, removed.replica.Raft().State())
+
+		// The voters abstain at first, so that the outcome does not depend on whose timer is the first to expire.
+		for _, m := range voters {
+			m.replica.abstainUntil.Store(new(time.Now().Add(30 * time.Second)))
+		}
+		term := l.replica.Raft().CurrentTerm()
+		l.close()
+		<-time.After(29 * time.Second)
+		require.Equal(t, term, voters[0].replica.Raft().CurrentTerm(), "the removed replica must not pass the pre-vote")
+		apply(t, voters, "a")
+	})
+}
+
 // Raft gets all candidates under the same ID, so it must tell them apart by their addresses.
 func TestReplicaVotesOnceInATerm(t *testing.T) {
 	t.Parallel()

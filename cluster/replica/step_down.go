@@ -116,9 +116,11 @@ func (r *Replica) abstains() bool {
 }
 
 // RequestPreVote implements raft.WithPreVote. A replica that has stepped down has the longest log, and would win again if
-// the first election fails. For a while, its requests therefore count as rejected.
+// the first election fails. For a while, its requests therefore count as rejected. So do those of a replica that has
+// seen its removal and campaigns because of a late transfer, since nothing would depose it after it has won.
 func (t alignedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.replica.abstains() {
+	<-t.replica.opened
+	if t.replica.abstains() || !t.replica.isVoter() {
 		*resp = raft.RequestPreVoteResponse{}
 		return nil
 	}
