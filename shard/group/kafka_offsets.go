@@ -50,7 +50,7 @@ func (c *Coordinator) commitKafka(ctx context.Context, name string, by classic.M
 	if by.Generation >= 0 && !c.sessions.admitCommit(memberKey{name, by.MemberID}, by.Forwarded, time.Now()) {
 		return ErrStaleCommit
 	}
-	// If the member's next commit is forwarded too, it follows the cancellation of this one on the same connection.
+	// If the member's next commit is forwarded too, it follows the cancellation of this one, unless the connection broke.
 	if by.Forwarded && ctx.Err() != nil {
 		return ctx.Err()
 	}
