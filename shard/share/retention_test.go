@@ -45,6 +45,22 @@ func TestRetentionKeepsDelayedRecordsThatNobodyHasRead(t *testing.T) {
 	})
 }
 
+func TestRetentionKeepsADelayedRecordThatNeverReachedItsWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, groupconfig.DelayEnable, "true")
+		f.configureTopic(fsm.ConfigRetentionMs, "60000")
+		f.produce(delayed(time.Hour))
+		f.pass(2 * time.Hour)
+		f.leader.Refund(f.key, f.receive("0").LockID)
+		f.pass(time.Hour)
+		require.EqualValues(t, 0, f.retainFrom())
+		f.elect()
+		require.EqualValues(t, 0, f.retainFrom())
+		f.settle(f.receive("0"), Accept)
+		require.EqualValues(t, 1, f.retainFrom())
+	})
+}
+
 func TestRetentionKeepsRecordsUntilTheirRetryOrLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.BackoffMs, "600000", groupconfig.DeadLetterTopic, "dead")
