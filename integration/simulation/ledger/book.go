@@ -205,7 +205,8 @@ func (b *book) checkTopic(topic string, end ending, lettered map[*job]bool) {
 		switch {
 		case j.mayBeAccepted:
 		case waited && !lettered[j]:
-			b.report(history.Lost, topic, "%s at offset %d of partition %d was dropped while it waited", j, j.offset, j.partition.Number)
+			b.report(history.Lost, topic, "%s at offset %d of partition %d was dropped while it waited; it was sent at %s and had %d deliveries",
+				j, j.offset, j.partition.Number, j.sent.Format(time.TimeOnly), j.deliveries)
 		case lettered[j] && keepsRedriven, stored && !lettered[j]:
 			missing = append(missing, j)
 		}
