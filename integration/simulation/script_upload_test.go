@@ -18,7 +18,9 @@ import (
 // The leader uploads an object, but cannot add it to the manifest until after the grace period. The object must not be
 // deleted as an orphan, because the leader adds it later. See "orphan-delete" in docs/internals/traps.md.
 func TestPendingUploadIsNotDeletedAsOrphan(t *testing.T) {
-	runScript(t, func(ctx context.Context, s *scenario) {
+	// The janitor must find the object before the cut link makes the leader resign, because its successor would upload
+	// the records again.
+	runScriptWithFlags(t, map[string]string{"shards": "1", "object-grace": "2s"}, func(ctx context.Context, s *scenario) {
 		r := s.assignRoles(ctx)
 		before := s.countSegments(ctx)
 		// An upload starts only if the metadata leader is reachable, so the link is cut while the object is on its way.
@@ -29,7 +31,7 @@ func TestPendingUploadIsNotDeletedAsOrphan(t *testing.T) {
 		s.c.Bucket.Set(cluster.HealthyBucket)
 		s.awaitUpload(ctx, before)
 		s.trace.Event("script", "an object is uploaded but not in the manifest")
-		s.must(pause.For(ctx, 30*time.Second)) // three grace periods
+		s.awaitLog(6*time.Second, s.trace.WatchLog("", "keeping objects that are unknown to the metadata"))
 		s.must(s.heal(ctx))
 		s.fill(ctx, r.third)
 	})
