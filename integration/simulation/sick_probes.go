@@ -19,6 +19,8 @@ const (
 	// maxWriteGap limits the time between two acknowledgments otherwise. It allows for one request that times out.
 	maxWriteGap   = requestTimeout + 3*probeInterval
 	probeInterval = time.Second
+	// probeRetry is the pause after a failed write. It is short, because it counts against resumeLimit.
+	probeRetry = 100 * time.Millisecond
 	// probeBytes makes a record larger than a packet.
 	probeBytes = 1600
 	probeHost  = 90
@@ -97,12 +99,13 @@ func (x *sickRun) probe(ctx context.Context, resumeBy time.Time, write func(numb
 		if now.Sub(acked) > maxWriteGap && now.After(resumeBy) {
 			return errors.Join(fmt.Errorf("no progress from %s to %s after the start of the fault", x.offset(acked), x.offset(now)), err)
 		}
+		wait := probeRetry
 		if err == nil {
-			if acked = now; x.done.Load() {
+			if acked, wait = now, probeInterval; x.done.Load() {
 				return nil
 			}
 		}
-		if err := pause.For(ctx, probeInterval); err != nil {
+		if err := pause.For(ctx, wait); err != nil {
 			return err
 		}
 	}
