@@ -126,7 +126,7 @@ class Additions extends Scenario {
     produce(1);
     join().expect("0:1");
     produce(1000, 1000, 1000, 1000, 1000);
-    join().drain("1-5000:1");
+    drainBacklog("1-5000:1");
     equal(0L, offsets().startOffset());
     awaitLag(1);
   }

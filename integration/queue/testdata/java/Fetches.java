@@ -71,7 +71,7 @@ class Fetches extends Scenario {
   public void backlogExceedsLockLimit() throws Exception {
     setUp();
     produce(IntStream.range(0, 30).map(i -> 200).toArray());
-    join().drain("0-5999:1");
+    drainBacklog("0-5999:1");
     awaitLag(0);
   }
 

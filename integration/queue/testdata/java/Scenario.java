@@ -156,6 +156,17 @@ abstract class Scenario implements AutoCloseable {
     return member;
   }
 
+  /**
+   * Accepts a backlog of several polls with a new member, and closes it so that all its acknowledgements are sent. The client
+   * keeps those of a poll for its next fetch, and there is none if a fetch in the background brings the last records.
+   * commitSync does not send them.
+   */
+  void drainBacklog(String deliveries) {
+    try (var member = join()) {
+      member.drain(deliveries);
+    }
+  }
+
   /** Checks that the member gets no record before a new one. */
   void expectNothingElse(Member member) throws Exception {
     member.drain(produce(1) + ":1");
