@@ -133,8 +133,19 @@ func (p *Process) Signal(s syscall.Signal) error {
 	return nil
 }
 
-// Pause freezes the process with SIGSTOP.
-func (p *Process) Pause() error { return p.Signal(syscall.SIGSTOP) }
+// Pause freezes the process with SIGSTOP, and waits until it has stopped. The signal takes effect only when the kernel runs
+// the thread that it has chosen for it. On a busy machine, the other threads can serve a request before then.
+func (p *Process) Pause() error {
+	if err := p.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	for deadline := time.Now().Add(stopTimeout); p.Running() && hasRunningThreads(p.PID()); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			return fmt.Errorf("%s has not stopped within %v of SIGSTOP", p.name, stopTimeout)
+		}
+	}
+	return nil
+}
 
 // Resume continues a paused process.
 func (p *Process) Resume() error { return p.Signal(syscall.SIGCONT) }

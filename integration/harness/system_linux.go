@@ -101,6 +101,14 @@ func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
+// hasRunningThreads reports whether a child process has yet to stop. The kernel reports a stop to the parent only after the
+// last thread has stopped.
+func hasRunningThreads(pid int) bool {
+	var info unix.Siginfo
+	err := unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOHANG|unix.WNOWAIT, nil)
+	return err == nil && info.Signo == 0 // An error means that the child has exited.
+}
+
 // ownGroup returns attributes that put a child in its own process group, so that signals to the test's group do not
 // reach the child.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -1,10 +1,30 @@
 package harness
 
 import (
+	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 )
+
+func TestPauseWaitsUntilTheProcessHasStopped(t *testing.T) {
+	t.Parallel()
+	p := Start(t, Command{Name: "sleeper", Path: "sleep", Args: []string{"600"}, LogPath: filepath.Join(t.TempDir(), "log")})
+	for range 200 {
+		require.NoError(t, p.Pause())
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
+		require.NoError(t, err)
+		require.Contains(t, string(status), "T (stopped)")
+		require.NoError(t, p.Resume())
+	}
+	require.NoError(t, p.Pause())
+	require.NoError(t, p.Pause(), "the process has already stopped")
+	p.Kill()
+	require.NoError(t, p.Pause(), "the process has exited")
+}
 
 // ownerOf attributes a connection to the process that dialed it.
 func TestOwnerOfConnection(t *testing.T) {

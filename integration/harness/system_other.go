@@ -11,4 +11,7 @@ func ownerOf(string, string, map[int]string) (string, error) { return "", errNoO
 
 func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
+// hasRunningThreads is implemented only on Linux. Elsewhere, Pause does not wait.
+func hasRunningThreads(int) bool { return false }
+
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
