@@ -133,14 +133,19 @@ func (p *Process) Signal(s syscall.Signal) error {
 	return nil
 }
 
-// Pause freezes the process with SIGSTOP, and waits until it has stopped. The signal takes effect only when the kernel runs
-// the thread that it has chosen for it. On a busy machine, the other threads can serve a request before then.
+// Pause freezes the process with SIGSTOP, and waits until it has stopped. The signal takes effect only when the kernel
+// runs the thread that receives it. On a busy machine, the other threads can serve a request before then.
 func (p *Process) Pause() error {
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	for deadline := time.Now().Add(stopTimeout); p.Running() && hasRunningThreads(p.PID()); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
+	timeout := time.After(stopTimeout)
+	for hasRunningThreads(p.PID()) {
+		select {
+		case <-time.After(time.Millisecond): // The interval of Poll would lengthen a short pause.
+		case <-p.done:
+			return nil
+		case <-timeout:
 			return fmt.Errorf("%s has not stopped within %v of SIGSTOP", p.name, stopTimeout)
 		}
 	}

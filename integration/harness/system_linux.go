@@ -101,8 +101,8 @@ func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// hasRunningThreads reports whether a child process has yet to stop. The kernel reports a stop to the parent only after the
-// last thread has stopped.
+// hasRunningThreads reports whether a child process has yet to stop. The kernel reports a stop to the parent only
+// after the last thread has stopped.
 func hasRunningThreads(pid int) bool {
 	var info unix.Siginfo
 	err := unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOHANG|unix.WNOWAIT, nil)

@@ -157,9 +157,9 @@ abstract class Scenario implements AutoCloseable {
   }
 
   /**
-   * Accepts a backlog of several polls with a new member, and closes it so that all its acknowledgements are sent. The client
-   * keeps those of a poll for its next fetch, and there is none if a fetch in the background brings the last records.
-   * commitSync does not send them.
+   * Accepts a backlog of several polls with a new member, and closes it so that all its acknowledgements are sent.
+   * The client keeps those of a poll for its next fetch, and there is none if a fetch in the background brings the
+   * last records. commitSync does not send them.
    */
   void drainBacklog(String deliveries) {
     try (var member = join()) {
