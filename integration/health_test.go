@@ -21,6 +21,8 @@ import (
 const (
 	// healthInterval is the time between two samples of a node's health.
 	healthInterval = 500 * time.Millisecond
+	// maxSampleAttempts limits how often a sample is taken until /ready and gRPC health agree.
+	maxSampleAttempts = 3
 	// maxProbeLatency limits the response time of the health endpoints. A single slower response is tolerated, because
 	// the machine may pause.
 	maxProbeLatency = time.Second
@@ -44,6 +46,11 @@ type healthSample struct {
 	metrics             probeResult // the body is discarded
 }
 
+// disagrees reports whether /ready and gRPC health both responded, and only one of them says that the node is ready.
+func (s healthSample) disagrees() bool {
+	return s.ready.status != 0 && s.grpc != "" && (s.ready.status == http.StatusOK) != (s.grpc == "SERVING")
+}
+
 // healthRecorder samples a node's health periodically.
 type healthRecorder struct {
 	t    *testing.T
@@ -58,7 +65,13 @@ func recordHealth(t *testing.T, n *harness.Node) (r *healthRecorder, stop func()
 	t.Helper()
 	r = &healthRecorder{t: t, node: n}
 	end := repeatInBackground(t, healthInterval, func(ctx context.Context) {
-		sample := r.sample(context.WithoutCancel(ctx)) // let the last sample complete
+		ctx = context.WithoutCancel(ctx) // let the last sample complete
+		sample := r.sample(ctx)
+		// The probes do not arrive at the same instant, so a transfer of the metadata leadership, which leaves the node
+		// without a leader for a few milliseconds, can be visible to only one of them.
+		for attempt := 1; attempt < maxSampleAttempts && sample.disagrees(); attempt++ {
+			sample = r.sample(ctx)
+		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.samples = append(r.samples, sample)
@@ -132,8 +145,8 @@ func (r *healthRecorder) check() {
 	r.t.Logf("%d samples of %s; the slowest response took %v", len(r.samples), r.node.ID, slowest)
 }
 
-// checkReady checks the body of /ready in sample i. It also checks that gRPC health agrees with /ready, unless the
-// readiness differs in an adjacent sample.
+// checkReady checks the body of /ready in sample i. It also checks that gRPC health agrees with /ready, and that a
+// ready node responds through gRPC.
 func (r *healthRecorder) checkReady(i int) {
 	r.t.Helper()
 	sample := r.samples[i]
@@ -149,13 +162,11 @@ func (r *healthRecorder) checkReady(i int) {
 	default:
 		require.Zero(r.t, sample.ready.status)
 	}
-	if i == 0 || i == len(r.samples)-1 || r.samples[i-1].ready.status != sample.ready.status || r.samples[i+1].ready.status != sample.ready.status {
-		return
-	}
-	if sample.ready.status == http.StatusOK {
-		require.Equal(r.t, "SERVING", sample.grpc, "at %s", sample.at)
-	} else {
-		require.NotEqual(r.t, "SERVING", sample.grpc, "at %s", sample.at)
+	require.False(r.t, sample.disagrees(), "/ready and gRPC health disagree: %+v", sample)
+	// Next to a change of the readiness, the gRPC client may be reconnecting, or the node may be stopping.
+	isReady := func(i int) bool { return i >= 0 && i < len(r.samples) && r.samples[i].ready.status == http.StatusOK }
+	if isReady(i-1) && isReady(i) && isReady(i+1) {
+		require.NotEmpty(r.t, sample.grpc, "no response through gRPC: %+v", sample)
 	}
 }
 

@@ -12,19 +12,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/health"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/internal/buffers"
-	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/protocodec"
 )
 
 const (
-	healthTick = 250 * time.Millisecond
-
 	clientGracePeriod = 10 * time.Second
 	nodeGracePeriod   = 3 * time.Second
 	failedGracePeriod = 200 * time.Millisecond
@@ -116,26 +111,6 @@ func awaitIdle(ctx context.Context, idle func() bool) {
 		}
 		if !idle() {
 			lastBusy = time.Now()
-		}
-	}
-}
-
-// mirrorHealth keeps the gRPC health status in sync with /ready. When ctx is done, it sets the status to NOT_SERVING
-// permanently.
-func mirrorHealth(ctx context.Context, hs *health.Server, ready func() error, services []string) {
-	defer hs.Shutdown()
-	for {
-		st := healthpb.HealthCheckResponse_SERVING
-		if ready() != nil {
-			st = healthpb.HealthCheckResponse_NOT_SERVING
-		}
-		for _, s := range services {
-			hs.SetServingStatus(s, st)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause.Aligned(healthTick)):
 		}
 	}
 }

@@ -162,7 +162,9 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	}
 	grpcServer := grpc.NewServer(slices.Concat(clientServerOptions(), n.connectionLimits(), clientServer.Options())...)
 	clientServer.Register(grpcServer)
-	hs := health.NewServer()
+	hs := &healthServer{Server: health.NewServer(), ready: n.Ready, services: []string{
+		"", streamhousev1.StreamHouseService_ServiceDesc.ServiceName, streamhousev1.ClusterService_ServiceDesc.ServiceName,
+	}}
 	healthpb.RegisterHealthServer(grpcServer, hs)
 	listeners := []net.Listener{clientServer.Listener(&clientListener{n.forClients(n.grpc, n.ports.grpc), n.conns, callerOf})}
 	socket, err := n.listenAdmin(ctx)
@@ -175,12 +177,8 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	n.serveGRPC(ctx, st, "client gRPC server", grpcServer, clientGracePeriod, clientServer.Idle, listeners...)
 	n.startAPI(ctx, st, clientServer)
 	st.push("long polls", func() error { n.broker.Reader().EndPolls(); return nil })
-	services := []string{"", streamhousev1.StreamHouseService_ServiceDesc.ServiceName, streamhousev1.ClusterService_ServiceDesc.ServiceName}
 	st.push("leader transfer", n.handOver)
-	st.push("grpc health", serve(ctx, "grpc health", n.fatal, func(ctx context.Context) error {
-		mirrorHealth(ctx, hs, func() error { return n.Ready(ctx) }, services)
-		return nil
-	}).stop)
+	st.push("grpc health", serve(ctx, "grpc health", n.fatal, hs.run).stop)
 	return nil
 }
 
