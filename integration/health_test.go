@@ -65,16 +65,18 @@ func recordHealth(t *testing.T, n *harness.Node) (r *healthRecorder, stop func()
 	t.Helper()
 	r = &healthRecorder{t: t, node: n}
 	end := repeatInBackground(t, healthInterval, func(ctx context.Context) {
-		ctx = context.WithoutCancel(ctx) // let the last sample complete
-		sample := r.sample(ctx)
 		// The probes do not arrive at the same instant, so a transfer of the metadata leadership, which leaves the node
 		// without a leader for a few milliseconds, can be visible to only one of them.
-		for attempt := 1; attempt < maxSampleAttempts && sample.disagrees(); attempt++ {
-			sample = r.sample(ctx)
+		for range maxSampleAttempts {
+			sample := r.sample(context.WithoutCancel(ctx)) // let the last sample complete
+			r.mu.Lock()
+			r.samples = append(r.samples, sample)
+			r.mu.Unlock()
+			if !sample.disagrees() {
+				return
+			}
 		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.samples = append(r.samples, sample)
+		t.Errorf("/ready and gRPC health disagreed %d times in a row", maxSampleAttempts)
 	})
 	return r, func() {
 		t.Helper()
@@ -145,8 +147,7 @@ func (r *healthRecorder) check() {
 	r.t.Logf("%d samples of %s; the slowest response took %v", len(r.samples), r.node.ID, slowest)
 }
 
-// checkReady checks the body of /ready in sample i. It also checks that gRPC health agrees with /ready, and that a
-// ready node responds through gRPC.
+// checkReady checks the body of /ready in sample i, and that a ready node responds through gRPC.
 func (r *healthRecorder) checkReady(i int) {
 	r.t.Helper()
 	sample := r.samples[i]
@@ -162,7 +163,6 @@ func (r *healthRecorder) checkReady(i int) {
 	default:
 		require.Zero(r.t, sample.ready.status)
 	}
-	require.False(r.t, sample.disagrees(), "/ready and gRPC health disagree: %+v", sample)
 	// Next to a change of the readiness, the gRPC client may be reconnecting, or the node may be stopping.
 	isReady := func(i int) bool { return i >= 0 && i < len(r.samples) && r.samples[i].ready.status == http.StatusOK }
 	if isReady(i-1) && isReady(i) && isReady(i+1) {

@@ -6,35 +6,35 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 )
 
-// A request reports the readiness at its own time, without a periodic check. A stopped server never reports
-// SERVING.
+// A request reports the readiness at its own time, and does not change the status that watchers see.
 func TestHealthRequestsReportCurrentReadiness(t *testing.T) {
 	t.Parallel()
-	var notReady error
-	s := &healthServer{Server: health.NewServer(), ready: func(context.Context) error { return notReady }, services: []string{"", "log"}}
-	check := func() string {
-		res, err := s.Check(t.Context(), &healthpb.HealthCheckRequest{Service: "log"})
+	notReady := errors.New("starting")
+	s := newHealthServer(t.Context(), func(context.Context) error { return notReady }, "", "log")
+	check := func(server healthpb.HealthServer, service string) string {
+		res, err := server.Check(t.Context(), &healthpb.HealthCheckRequest{Service: service})
 		require.NoError(t, err)
 		return res.GetStatus().String()
 	}
-	list := func() string {
-		res, err := s.List(t.Context(), &healthpb.HealthListRequest{})
+	for _, tc := range []struct {
+		notReady error
+		want     string
+	}{{errors.New("no leader"), "NOT_SERVING"}, {nil, "SERVING"}} {
+		notReady = tc.notReady
+		list, err := s.List(t.Context(), &healthpb.HealthListRequest{})
 		require.NoError(t, err)
-		return res.GetStatuses()[""].GetStatus().String()
-	}
-	for _, status := range []func() string{check, list} {
-		notReady = errors.New("no leader")
-		require.Equal(t, "NOT_SERVING", status())
-		notReady = nil
-		require.Equal(t, "SERVING", status())
+		for _, service := range []string{"", "log"} {
+			require.Equal(t, tc.want, check(s, service))
+			require.Equal(t, tc.want, list.GetStatuses()[service].GetStatus().String())
+			require.Equal(t, "NOT_SERVING", check(s.Server, service), "the published status")
+		}
 	}
 
-	stopped, stop := context.WithCancel(t.Context())
-	stop()
-	require.NoError(t, s.run(stopped))
-	require.Equal(t, "NOT_SERVING", check())
+	_, err := s.Check(t.Context(), &healthpb.HealthCheckRequest{Service: "other"})
+	require.Equal(t, codes.NotFound, status.Code(err))
 }

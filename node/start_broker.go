@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/streamhouse/streamhouse/admin"
@@ -162,9 +161,8 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	}
 	grpcServer := grpc.NewServer(slices.Concat(clientServerOptions(), n.connectionLimits(), clientServer.Options())...)
 	clientServer.Register(grpcServer)
-	hs := &healthServer{Server: health.NewServer(), ready: n.Ready, services: []string{
-		"", streamhousev1.StreamHouseService_ServiceDesc.ServiceName, streamhousev1.ClusterService_ServiceDesc.ServiceName,
-	}}
+	hs := newHealthServer(ctx, n.Ready,
+		"", streamhousev1.StreamHouseService_ServiceDesc.ServiceName, streamhousev1.ClusterService_ServiceDesc.ServiceName)
 	healthpb.RegisterHealthServer(grpcServer, hs)
 	listeners := []net.Listener{clientServer.Listener(&clientListener{n.forClients(n.grpc, n.ports.grpc), n.conns, callerOf})}
 	socket, err := n.listenAdmin(ctx)
