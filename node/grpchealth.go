@@ -53,14 +53,10 @@ func (s *healthServer) List(ctx context.Context, _ *healthpb.HealthListRequest) 
 // run publishes the status to watchers periodically. When ctx is done, it publishes NOT_SERVING permanently.
 func (s *healthServer) run(ctx context.Context) error {
 	defer s.Shutdown()
-	for {
+	for pause.For(ctx, pause.Aligned(healthTick)) == nil {
 		s.publish(ctx)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(pause.Aligned(healthTick)):
-		}
 	}
+	return nil
 }
 
 func (s *healthServer) publish(ctx context.Context) {
