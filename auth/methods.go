@@ -99,6 +99,7 @@ var Methods = map[string]Method{
 	servicePrefix + "CommitTransaction":      {Permissions: []Permission{WriteTransactionalID, WriteTopic, ReadGroup, ReadTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "Consume":                {Permissions: []Permission{ReadTopic, ReadGroup}, Quota: access.ConsumeBytes},
 	servicePrefix + "ConsumeRecordBatches":   {Permissions: []Permission{ReadTopic, ReadGroup}, Quota: access.ConsumeBytes},
+	servicePrefix + "ConsumePartitions":      {Permissions: []Permission{ReadTopic, ReadGroup}, Quota: access.ConsumeBytes},
 	servicePrefix + "ConsumeStream":          {Permissions: []Permission{ReadTopic, ReadGroup}, Quota: access.ConsumeBytes},
 	servicePrefix + "ListOffsets":            {Permissions: []Permission{DescribeTopic}},
 	servicePrefix + "CommitOffset":           {Permissions: []Permission{ReadGroup, ReadTopic}, Commits: true},

@@ -29,6 +29,7 @@ func newFixture(t *testing.T) *fixture {
 		Auth: auth.New(auth.Config{Metadata: c.Meta}),
 	})
 	require.NoError(t, err)
+	t.Cleanup(b.Reader().EndPolls)
 	return &fixture{b, c}
 }
 

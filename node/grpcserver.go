@@ -38,7 +38,7 @@ func clientServerOptions() []grpc.ServerOption {
 	)
 }
 
-// Limits per client connection. A consumer opens one stream for each of its partitions.
+// Limits per client connection. An older consumer opens one stream for each of its partitions.
 const (
 	maxStreams     = 16 << 10
 	maxHeaderBytes = 32 << 10

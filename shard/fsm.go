@@ -49,8 +49,8 @@ type replicaFSM struct {
 	state   *state
 	local   *local
 	waiters map[uint64]chan struct{} // closed when the partition's high watermark or uploaded end moves
-	// watchers receive a non-blocking signal on the same events as waiters.
-	watchers map[uint64][]chan<- struct{}
+	// watchers are called on the same events as waiters.
+	watchers map[uint64][]*func()
 	index    uint64 // last applied Raft index
 	// snapshotIndex is the Raft index of the newest snapshot that this replica took.
 	snapshotIndex uint64
@@ -79,7 +79,7 @@ func newReplicaFSM(shard uint32, tailBytes int64, fatal func(error)) *replicaFSM
 		state:            newState(),
 		local:            newLocal(tailBytes),
 		waiters:          make(map[uint64]chan struct{}),
-		watchers:         make(map[uint64][]chan<- struct{}),
+		watchers:         make(map[uint64][]*func()),
 		leaderTerm:       func() uint64 { return 0 },
 		rebalances:       make(map[string]uint64),
 		committedRecords: make(map[string]map[uint64]uint64),
@@ -201,11 +201,8 @@ func (f *replicaFSM) notifyLocked(id uint64) {
 		close(ch)
 		delete(f.waiters, id)
 	}
-	for _, ch := range f.watchers[id] {
-		select {
-		case ch <- struct{}{}:
-		default:
-		}
+	for _, changed := range f.watchers[id] {
+		(*changed)()
 	}
 }
 

@@ -79,16 +79,22 @@ func (s *Shard) LeaderHighWatermark(partitionID uint64) (int64, error) {
 // Watch sends a non-blocking signal to changed whenever the high watermark or uploaded end of one of the partitions
 // advances on this replica, at each step of a move, and when this replica loses leadership. Calling stop ends the signals.
 func (s *Shard) Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func()) {
+	return s.WatchFunc(partitionIDs, func() { signal(changed) })
+}
+
+// WatchFunc is like Watch, but calls changed. The call holds up the replica, so changed must neither block nor use the
+// shard.
+func (s *Shard) WatchFunc(partitionIDs []uint64, changed func()) (stop func()) {
 	s.fsm.mu.Lock()
 	defer s.fsm.mu.Unlock()
 	for _, id := range partitionIDs {
-		s.fsm.watchers[id] = append(s.fsm.watchers[id], changed)
+		s.fsm.watchers[id] = append(s.fsm.watchers[id], &changed)
 	}
 	return func() {
 		s.fsm.mu.Lock()
 		defer s.fsm.mu.Unlock()
 		for _, id := range partitionIDs {
-			left := slices.DeleteFunc(s.fsm.watchers[id], func(ch chan<- struct{}) bool { return ch == changed })
+			left := slices.DeleteFunc(s.fsm.watchers[id], func(f *func()) bool { return f == &changed })
 			if s.fsm.watchers[id] = left; len(left) == 0 {
 				delete(s.fsm.watchers, id)
 			}

@@ -45,7 +45,6 @@ func (p Peers) Client(nodeID string) (nodev1.NodeServiceClient, error) {
 // Peer is another node. It runs the real NodeService, which is called in-process.
 type Peer struct {
 	nodev1.NodeServiceClient
-	grpc.ClientConnInterface // nil: the service has no streams
 
 	Node   string
 	Shards map[uint32]*Replica

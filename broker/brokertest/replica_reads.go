@@ -74,15 +74,25 @@ func (r *Replica) LeaderHighWatermark(id uint64) (int64, error) {
 
 // Watch implements routing.Replica. It also signals each call of Set.
 func (r *Replica) Watch(ids []uint64, changed chan<- struct{}) (stop func()) {
-	stopShard := r.Shard.Watch(ids, changed)
+	return r.WatchFunc(ids, func() {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	})
+}
+
+// WatchFunc implements routing.Replica. It also reports each call of Set.
+func (r *Replica) WatchFunc(ids []uint64, changed func()) (stop func()) {
+	stopShard := r.Shard.WatchFunc(ids, changed)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.watchers = append(r.watchers, changed)
+	r.watchers = append(r.watchers, &changed)
 	return func() {
 		stopShard()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.watchers = slices.DeleteFunc(r.watchers, func(ch chan<- struct{}) bool { return ch == changed })
+		r.watchers = slices.DeleteFunc(r.watchers, func(f *func()) bool { return f == &changed })
 	}
 }
 

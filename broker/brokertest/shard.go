@@ -23,7 +23,7 @@ type Shard struct {
 	writes sync.WaitGroup // see beginWrite
 
 	mu       sync.Mutex
-	watchers []chan<- struct{}
+	watchers []*func()
 	uploaded map[uint64]int64 // by partition id
 	// pastBounds holds the bounds that the shard reported after each batch that the Cluster stored.
 	pastBounds map[position]shard.Bounds
@@ -68,11 +68,8 @@ func (s *Shard) Set(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
-	for _, ch := range s.watchers {
-		select {
-		case ch <- struct{}{}:
-		default:
-		}
+	for _, changed := range s.watchers {
+		(*changed)()
 	}
 }
 

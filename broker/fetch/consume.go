@@ -83,7 +83,7 @@ func (rd *Reader) Read(ctx context.Context, r Read, handle BatchHandler) error {
 // watermark as of the start of the stream. It calls handle from a single goroutine, and makes the first call even if
 // there are no records.
 func (rd *Reader) ReadStream(ctx context.Context, r Read, follow bool, handle BatchHandler) error {
-	ctx, t := rd.traceStream(ctx)
+	ctx, t := rd.traceStream(ctx, "ConsumeStream")
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var denyErr error
@@ -245,19 +245,24 @@ func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandl
 	if err != nil {
 		return 0, err
 	}
+	return f.HighWatermark, c.deliver(ctx, &f, c.maxBytes, handle)
+}
+
+// deliver passes the result of a read of at most maxBytes to handle, and advances the cursor.
+func (c *cursor) deliver(ctx context.Context, f *ReadResult, maxBytes int, handle BatchHandler) error {
 	if err := c.rd.accountPartition(ctx, c.ref, c.group, len(f.Batches)); err != nil {
-		return 0, err
+		return err
 	}
-	f.End, f.MaxBytes = c.end, c.maxBytes
-	next, records, err := handle(&f)
+	f.End, f.MaxBytes = c.end, maxBytes
+	next, records, err := handle(f)
 	if errors.Is(err, ErrUndecodable) {
 		e := reason.New(reason.CorruptData, "failed to read topic %q, partition %d: %s", c.ref.Topic.Name, c.ref.Partition.Number, err)
 		e.Cause = err
-		return 0, e
+		return e
 	}
 	c.rd.cfg.CountRecords(c.ref.Topic.Name, c.group, records)
 	c.offset = next
-	return f.HighWatermark, err
+	return err
 }
 
 // ErrDone is returned by a BatchHandler to stop reading. io.EOF cannot serve this purpose, because a read fails with

@@ -15,7 +15,7 @@ import (
 const maxStreamSpans = 100
 
 // streamTrace is the span of a consume stream, a child of the caller's span. It counts all reads, but only the first
-// maxStreamSpans get their own spans. Only the goroutine that serves the stream may use it.
+// maxStreamSpans get their own spans. It is not safe for concurrent use.
 type streamTrace struct {
 	span    trace.Span
 	reads   int   // reads started
@@ -23,8 +23,8 @@ type streamTrace struct {
 }
 
 // traceStream starts the span of a stream and returns a context that carries it.
-func (rd *Reader) traceStream(ctx context.Context) (context.Context, *streamTrace) {
-	ctx, span := rd.tracer.Request(ctx, "ConsumeStream", trace.SpanKindServer)
+func (rd *Reader) traceStream(ctx context.Context, name string) (context.Context, *streamTrace) {
+	ctx, span := rd.tracer.Request(ctx, name, trace.SpanKindServer)
 	return ctx, &streamTrace{span: span}
 }
 

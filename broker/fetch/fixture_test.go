@@ -24,12 +24,14 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	c := brokertest.NewCluster(t, true)
 	authorizer := auth.New(auth.Config{Metadata: c.Meta})
-	return &fixture{Cluster: c, Reader: New(Config{
+	f := &fixture{Cluster: c, Reader: New(Config{
 		NodeID: "n1", Metadata: c.Meta, Auth: authorizer, Router: c.Router, History: c.History, Pages: c.History.Pages,
 		Locator:    locate.New("n1", c.Meta, authorizer, c.Router, func(string) bool { return true }),
 		Watermarks: routing.NewWatermarks(), MaxRequestBytes: routing.DefaultMaxRequestBytes,
 		CountBytes: func(uint64, int) {}, CountRecords: func(string, string, int) {},
 	})}
+	t.Cleanup(f.EndPolls)
+	return f
 }
 
 // write stores each value as a separate batch in partition 0 of a topic.

@@ -23,9 +23,6 @@ import (
 )
 
 const (
-	// pollRecheckInterval is how long a long poll waits before it queries the leader again, in case this node is
-	// partitioned from the leader.
-	pollRecheckInterval = 5 * time.Second
 	// applyTimeout is how long a read waits for the local replica to apply an acknowledged record. After that, the read
 	// goes to the leader.
 	applyTimeout = 25 * time.Millisecond
@@ -56,18 +53,35 @@ func (rd *Reader) readStored(ctx context.Context, ref locate.PartitionRef, q rea
 			tracing.End(span, err)
 		}()
 	}
-	until, retried := time.Now().Add(q.wait), false
-	for {
+	until := time.Now().Add(q.wait)
+	for waitFirst := q.wait > 0 && rd.canJoinWait(ref.Partition, q); ; waitFirst = false {
+		if !waitFirst {
+			f, err = rd.readNow(ctx, ref, q)
+			if err != nil || len(f.Batches) > 0 || time.Until(until) <= 0 || rd.stopsWaiting(f.manifest) {
+				return f, err
+			}
+			q.offset, ref.Partition = f.Offset, f.manifest
+		}
+		ref.Partition = rd.locator.Relocate(ref.Partition)
+		if err := rd.awaitRecord(ctx, ref.Partition, q, min(time.Until(until), pollRecheckInterval)); err != nil {
+			return ReadResult{}, err
+		}
+	}
+}
+
+// readNow is like readStored, but does not wait for new records.
+func (rd *Reader) readNow(ctx context.Context, ref locate.PartitionRef, q readQuery) (f ReadResult, err error) {
+	for retried := false; ; {
 		p := ref.Partition
 		if q.offset < p.LogStart {
 			return ReadResult{}, OutOfRange(q.offset, p.LogStart, q.end(p, rd.router.LikelyEnds(ctx, rd.watermarks, p)))
 		}
 		if local, ok := rd.router.Local(p.Shard); ok {
-			if f, err = rd.readLocal(ctx, local, p, q, until); locate.IsMoved(err) {
-				f, err = rd.readRemote(ctx, p, q, until) // the partition has left the replica, or has not reached it yet
+			if f, err = rd.readLocal(ctx, local, p, q); locate.IsMoved(err) {
+				f, err = rd.readRemote(ctx, p, q) // the partition has left the replica, or has not reached it yet
 			}
 		} else {
-			f, err = rd.readRemote(ctx, p, q, until)
+			f, err = rd.readRemote(ctx, p, q)
 		}
 		switch {
 		case errors.Is(err, routing.ErrBelowLocalLogStart):
@@ -153,16 +167,16 @@ func (rd *Reader) refreshManifest(ctx context.Context, ref locate.PartitionRef, 
 }
 
 // readLocal reads from this node's replica, or from the object store if the replica has already truncated the records.
-func (rd *Reader) readLocal(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
+func (rd *Reader) readLocal(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery) (ReadResult, error) {
 	var leader shard.Bounds
 	switch replicaRange(local.Bounds(p.ID), p, q.isolation).source(q.offset) {
 	case fromHistory:
-		return rd.readRemote(ctx, p, q, until)
+		return rd.readRemote(ctx, p, q)
 	case atEnd, pastEnd:
 		var err error
-		leader, err = rd.awaitRecord(ctx, local, p, q, until)
+		leader, err = rd.awaitApplied(ctx, local, p, q)
 		if errors.Is(err, errLagging) {
-			return rd.readRemote(ctx, p, q, until)
+			return rd.readRemote(ctx, p, q)
 		}
 		if err != nil {
 			return ReadResult{}, err
@@ -188,50 +202,35 @@ func (rd *Reader) readLocal(ctx context.Context, local routing.Replica, p *fsm.P
 	return f, err
 }
 
-// awaitRecord queries the leader for its ends, which it returns, and waits for a record at the offset. It succeeds once
-// the local replica has applied that record, or once the wait is over and the leader still has no such record. A
-// follower does not wait for new records, because it learns of commits later than the leader. On a follower,
-// awaitRecord returns errLagging so that the caller waits at the leader instead.
-func (rd *Reader) awaitRecord(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (shard.Bounds, error) {
-	for {
-		ends, err := rd.router.Ends(ctx, p)
-		if err != nil {
-			return ends, err
-		}
-		switch {
-		case q.offset > ends.HighWatermark:
-			return ends, OutOfRange(q.offset, p.LogStart, q.end(p, ends))
-		case q.offset < q.isolation.End(ends):
-			// The record is acknowledged, and the local replica should apply it shortly.
-			if arrived, err := rd.polls.Await(ctx, local, p.ID, q.isolation, q.offset, applyTimeout); arrived || err != nil {
-				return ends, err
-			}
-			return ends, errLagging
-		}
-		pollTimeout := min(time.Until(until), pollRecheckInterval)
-		if pollTimeout <= 0 || rd.stopsWaiting(p) {
-			return ends, nil
-		}
-		if leader, ok := local.Leader(); ok && fsm.NodeOf(leader) != rd.cfg.NodeID {
-			return ends, errLagging
-		}
-		arrived, err := rd.polls.Await(ctx, local, p.ID, q.isolation, q.offset, pollTimeout)
-		if arrived || err != nil {
+// awaitApplied checks an offset that the local replica has not reached, and returns the leader's ends. It succeeds if
+// the leader has no record at the offset either, or once the replica has applied that record. It queries the leader only
+// if this node does not know of the record yet.
+func (rd *Reader) awaitApplied(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery) (ends shard.Bounds, err error) {
+	if ends, _ = rd.watermarks.Get(p.ID); q.offset >= q.isolation.End(ends) {
+		if ends, err = rd.router.Ends(ctx, p); err != nil {
 			return ends, err
 		}
 	}
-}
-
-// stopsWaiting reports whether a long poll should end early, because this node is shutting down or no record can
-// arrive.
-func (rd *Reader) stopsWaiting(p *fsm.Partition) bool {
-	return rd.polls.Ended() || rd.meta.View().PartitionClosed(p.ID)
+	switch {
+	case q.offset > ends.HighWatermark:
+		return ends, OutOfRange(q.offset, p.LogStart, q.end(p, ends))
+	case q.offset >= q.isolation.End(ends):
+		return ends, nil
+	}
+	if _, pushed := rd.tails.Recent(p, q.isolation, q.offset, q.maxBytes); pushed {
+		return ends, errLagging
+	}
+	// The record is acknowledged, and the local replica should apply it shortly.
+	if arrived, err := rd.polls.Await(ctx, local, p.ID, q.isolation, q.offset, applyTimeout); arrived || err != nil {
+		return ends, err
+	}
+	return ends, errLagging
 }
 
 // readRemote reads without the local replica. It reads uploaded records from the object store and newer ones from the
 // leader. While there is no leader, it reads the newer records from any replica that has them. A committed read also
 // needs a replica for uploaded records whose transaction was still open at the last upload.
-func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
+func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery) (ReadResult, error) {
 	if uploaded := routing.ManifestBounds(p); q.offset < q.isolation.End(uploaded) {
 		data, err := rd.readHistory(ctx, p, q.offset, q.maxBytes)
 		if err != nil {
@@ -241,13 +240,12 @@ func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery,
 		f.Ends = routing.MaxBounds(f.Ends, rd.router.RecentEnds(ctx, rd.watermarks, p))
 		return f, nil
 	}
+	if f, ok := rd.tails.Recent(p, q.isolation, q.offset, q.maxBytes); ok {
+		return rd.completeFetch(ctx, p, q, f)
+	}
+	req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, Committed: q.isolation == ReadCommitted}
 	for {
-		pollTimeout := max(min(time.Until(until), pollRecheckInterval), 0)
-		if rd.polls.Ended() {
-			pollTimeout = 0
-		}
-		req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, Committed: q.isolation == ReadCommitted}
-		f, err := rd.fetchLeader(ctx, p, req, pollTimeout)
+		f, err := rd.fetchLeader(ctx, p, req)
 		switch {
 		case errors.Is(err, routing.ErrLocalLeader):
 			return ReadResult{}, err
@@ -269,12 +267,8 @@ func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery,
 			return ReadResult{}, OutOfRange(q.offset, p.LogStart, q.end(p, f.Bounds))
 		case len(f.Batches) > 0:
 			return rd.completeFetch(ctx, p, q, f)
-		case time.Until(until) <= 0 || rd.stopsWaiting(p):
+		default:
 			return q.result(nil, f.Bounds), nil
-		}
-		// A leader that is shutting down responds without waiting, so pause to avoid a busy loop.
-		if err := pause.For(ctx, readRetryDelay); err != nil {
-			return ReadResult{}, err
 		}
 	}
 }
@@ -292,16 +286,12 @@ func (rd *Reader) completeFetch(ctx context.Context, p *fsm.Partition, q readQue
 	return f, nil
 }
 
-// fetchLeader reads from the partition's leader. At the high watermark, the leader waits for new records.
-func (rd *Reader) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.Fetch, wait time.Duration) (f routing.FetchResult, err error) {
-	pollCtx, cancel := rd.polls.WithTimeout(ctx, routing.LeaderTimeout+wait)
+// fetchLeader reads from the partition's leader.
+func (rd *Reader) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.Fetch) (f routing.FetchResult, err error) {
+	searchCtx, cancel := rd.polls.WithTimeout(ctx, routing.LeaderTimeout)
 	defer cancel()
-	call := routing.ReadOf(p, routing.QueryTimeout+wait)
-	until := time.Now().Add(wait)
 	var redirectErr error // set if the caller must read from another source
-	err = rd.router.OnLeader(pollCtx, call, func(ctx context.Context, t routing.Target) error {
-		// A new leader or shard continues the wait instead of repeating it. Rounding up saves a second request.
-		req.WaitMs = routing.FitWait(pollCtx, max(time.Until(until), 0)+time.Millisecond-1).Milliseconds()
+	err = rd.router.OnLeader(searchCtx, routing.ReadOf(p, routing.QueryTimeout), func(ctx context.Context, t routing.Target) error {
 		f, err = t.Fetch(ctx, req)
 		if errors.Is(err, routing.ErrBelowLocalLogStart) || errors.Is(err, routing.ErrLocalLeader) {
 			redirectErr = err

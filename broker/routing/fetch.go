@@ -48,8 +48,12 @@ func (t Target) Fetch(ctx context.Context, f Fetch) (FetchResult, error) {
 	if err == nil && res.GetBelowLocal() {
 		err = ErrBelowLocalLogStart
 	}
+	return fetchResultOf(res), err
+}
+
+func fetchResultOf(res *nodev1.FetchResponse) FetchResult {
 	aborted := shard.Aborted{Bounds: BoundsFromProto(res), Ranges: rangesFromProto(res.GetAborted()), CompleteFrom: res.GetAbortedCompleteFrom()}
-	return FetchResult{Batches: res.GetRecordBatches(), Aborted: aborted}, err
+	return FetchResult{Batches: res.GetRecordBatches(), Aborted: aborted}
 }
 
 // FetchAny reads a partition from any replica on another node, without waiting for new records. It is the fallback
@@ -79,28 +83,31 @@ func (s *service) Fetch(ctx context.Context, req *nodev1.FetchRequest) (*nodev1.
 	if err != nil {
 		return nil, err
 	}
-	id, offset, isolation := req.GetPartitionId(), req.GetOffset(), ReadUncommitted
-	if req.GetCommitted() {
-		isolation = ReadCommitted
-	}
-	if offset >= isolation.End(local.Bounds(id)) {
-		if err := s.awaitRecord(ctx, local, req, isolation); err != nil {
+	key := tailKey{req.GetPartitionId(), req.GetCommitted()}
+	if req.GetOffset() >= key.end(local.Bounds(key.partitionID)) {
+		if err := s.awaitRecord(ctx, local, req, key.isolation()); err != nil {
 			return nil, err
 		}
 	}
+	return readReplica(ctx, local, key, req.GetOffset(), int(req.GetMaxBytes()))
+}
+
+// readReplica returns what a replica has from an offset onwards, without waiting for new records.
+func readReplica(ctx context.Context, local Replica, key tailKey, offset int64, maxBytes int) (res *nodev1.FetchResponse, err error) {
+	id := key.partitionID
 	ends := local.Bounds(id)
-	res := &nodev1.FetchResponse{HighWatermark: ends.HighWatermark, Ends: endsToProto(ends)}
-	if offset >= isolation.End(ends) {
+	res = &nodev1.FetchResponse{HighWatermark: ends.HighWatermark, Ends: endsToProto(ends)}
+	if offset >= key.end(ends) {
 		return res, nil
 	}
-	res.RecordBatches, err = local.Read(ctx, id, offset, int(req.GetMaxBytes()))
+	res.RecordBatches, err = local.Read(ctx, id, offset, maxBytes)
 	if res.BelowLocal = errors.Is(err, shard.ErrBelowLocalLogStart); err != nil && !res.GetBelowLocal() {
 		return nil, err
 	}
 	if res.GetBelowLocal() && !local.Holds(id) { // the records may be in the log of another shard
 		return nil, shard.ErrMoved
 	}
-	if req.GetCommitted() {
+	if key.committed {
 		to := ends.LastStable
 		if !res.GetBelowLocal() {
 			batches := record.Share(res.GetRecordBatches()).Before(ends.VisibleEnd())

@@ -52,6 +52,13 @@ func (p *Polls) WithTimeout(ctx context.Context, d time.Duration) (context.Conte
 	return ctx, func() { stop(); cancel() }
 }
 
+// WithCancel is like context.WithCancel, but End also cancels the context.
+func (p *Polls) WithCancel(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(p.ended, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
 // Await waits until a partition's end for the given isolation is after offset. It returns false and no error if d
 // elapses or the polls end first.
 func (p *Polls) Await(ctx context.Context, r Replica, partitionID uint64, isolation Isolation, offset int64, d time.Duration) (reached bool, err error) {

@@ -158,5 +158,5 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	r.RegisterService(s.guard.Service(nodev1.NodeService_ServiceDesc), s.service)
 }
 
-// EndPolls makes all current and future Fetch RPCs return without waiting. It is idempotent.
+// EndPolls makes all current and future Fetch and AwaitTails RPCs return without waiting. It is idempotent.
 func (s *Server) EndPolls() { s.service.polls.End() }

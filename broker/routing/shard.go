@@ -42,6 +42,8 @@ type Reader interface {
 	// Watch makes a non-blocking send on the channel changed whenever the high watermark of one of the partitions
 	// advances or this replica loses leadership. Call stop to end the watch.
 	Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func())
+	// WatchFunc is like Watch, but calls changed, which must neither block nor use the replica.
+	WatchFunc(partitionIDs []uint64, changed func()) (stop func())
 	// Read returns whole batches, starting with the batch that contains offset. The caller owns the result.
 	Read(ctx context.Context, partitionID uint64, offset int64, maxBytes int) ([]byte, error)
 	// ReadShared is like Read but does not copy. ok is false unless the batches are in memory.

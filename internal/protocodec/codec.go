@@ -19,8 +19,11 @@ import (
 // ioBytes is the size of gRPC's I/O buffers. With the default size, a 1 MiB batch needs 32 system calls.
 const ioBytes = 256 << 10
 
-// batchesField is the field number of record_batches in ConsumeRecordBatchesResponse.
-const batchesField = 1
+// These are the field numbers of record_batches in ConsumeRecordBatchesResponse and ConsumePartitionsResponse.
+const (
+	batchesField       = 1
+	streamBatchesField = 5
+)
 
 // Pool replaces gRPC's buffer pool, which zeroes a whole MiB for every message above 32 KiB.
 type Pool struct{}
@@ -81,13 +84,9 @@ func Encode(m proto.Message, size int, pool mem.BufferPool) (mem.BufferSlice, er
 func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	switch m := v.(type) {
 	case *streamhousev1.ConsumeRecordBatchesResponse:
-		m.Reset()
-		return DecodeFields(join(data), m, func(num protowire.Number, val []byte) (bool, error) {
-			if num == batchesField {
-				m.RecordBatches = val
-			}
-			return num == batchesField, nil
-		})
+		return decodeBatches(data, m, batchesField, &m.RecordBatches)
+	case *streamhousev1.ConsumePartitionsResponse:
+		return decodeBatches(data, m, streamBatchesField, &m.RecordBatches)
 	case proto.Message:
 		buf := data.MaterializeToBuffer(Pool{})
 		defer buf.Free()
@@ -95,6 +94,17 @@ func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	default:
 		return fmt.Errorf("decode %T: not a protobuf message", v)
 	}
+}
+
+// decodeBatches decodes a response with record batches, and copies them only once.
+func decodeBatches(data mem.BufferSlice, m proto.Message, field protowire.Number, batches *[]byte) error {
+	proto.Reset(m)
+	return DecodeFields(join(data), m, func(num protowire.Number, val []byte) (bool, error) {
+		if num == field {
+			*batches = val
+		}
+		return num == field, nil
+	})
 }
 
 // join copies data into new memory.

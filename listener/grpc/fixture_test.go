@@ -33,6 +33,7 @@ func newFixture(t *testing.T, replicas bool) *fixture {
 		Auth: auth.New(auth.Config{Metadata: f.Meta}),
 	})
 	require.NoError(t, err)
+	t.Cleanup(f.broker.Reader().EndPolls)
 	a, err := admin.New(admin.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Status: f.Status, Broker: f.broker,
 		CanLeave: func(string) error { return f.canLeaveErr },

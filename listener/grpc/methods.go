@@ -21,6 +21,7 @@ var (
 		streamhousev1.StreamHouseService_Consume_FullMethodName:              true,
 		streamhousev1.StreamHouseService_ConsumeRecordBatches_FullMethodName: true,
 		streamhousev1.StreamHouseService_ConsumeStream_FullMethodName:        true,
+		streamhousev1.StreamHouseService_ConsumePartitions_FullMethodName:    true,
 		streamhousev1.QueueService_Receive_FullMethodName:                    true,
 	}
 )

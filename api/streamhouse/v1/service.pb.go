@@ -24,7 +24,7 @@ var File_streamhouse_v1_service_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1bstreamhouse/v1/client.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1fstreamhouse/v1/group_undo.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto\x1a\x1dstreamhouse/v1/undelete.proto2\x93\x19\n" +
+	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1bstreamhouse/v1/client.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a'streamhouse/v1/consume_partitions.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1fstreamhouse/v1/group_undo.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto\x1a\x1dstreamhouse/v1/undelete.proto2\x81\x1a\n" +
 	"\x12StreamHouseService\x12V\n" +
 	"\vCreateTopic\x12\".streamhouse.v1.CreateTopicRequest\x1a#.streamhouse.v1.CreateTopicResponse\x12M\n" +
 	"\bGetTopic\x12\x1f.streamhouse.v1.GetTopicRequest\x1a .streamhouse.v1.GetTopicResponse\x12S\n" +
@@ -47,7 +47,8 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\x11CommitTransaction\x12(.streamhouse.v1.CommitTransactionRequest\x1a).streamhouse.v1.CommitTransactionResponse\x12J\n" +
 	"\aConsume\x12\x1e.streamhouse.v1.ConsumeRequest\x1a\x1f.streamhouse.v1.ConsumeResponse\x12q\n" +
 	"\x14ConsumeRecordBatches\x12+.streamhouse.v1.ConsumeRecordBatchesRequest\x1a,.streamhouse.v1.ConsumeRecordBatchesResponse\x12^\n" +
-	"\rConsumeStream\x12$.streamhouse.v1.ConsumeStreamRequest\x1a%.streamhouse.v1.ConsumeStreamResponse0\x01\x12V\n" +
+	"\rConsumeStream\x12$.streamhouse.v1.ConsumeStreamRequest\x1a%.streamhouse.v1.ConsumeStreamResponse0\x01\x12l\n" +
+	"\x11ConsumePartitions\x12(.streamhouse.v1.ConsumePartitionsRequest\x1a).streamhouse.v1.ConsumePartitionsResponse(\x010\x01\x12V\n" +
 	"\vListOffsets\x12\".streamhouse.v1.ListOffsetsRequest\x1a#.streamhouse.v1.ListOffsetsResponse\x12Y\n" +
 	"\fCommitOffset\x12#.streamhouse.v1.CommitOffsetRequest\x1a$.streamhouse.v1.CommitOffsetResponse\x12P\n" +
 	"\tGetOffset\x12 .streamhouse.v1.GetOffsetRequest\x1a!.streamhouse.v1.GetOffsetResponse\x12_\n" +
@@ -99,76 +100,78 @@ var file_streamhouse_v1_service_proto_goTypes = []any{
 	(*ConsumeRequest)(nil),                 // 17: streamhouse.v1.ConsumeRequest
 	(*ConsumeRecordBatchesRequest)(nil),    // 18: streamhouse.v1.ConsumeRecordBatchesRequest
 	(*ConsumeStreamRequest)(nil),           // 19: streamhouse.v1.ConsumeStreamRequest
-	(*ListOffsetsRequest)(nil),             // 20: streamhouse.v1.ListOffsetsRequest
-	(*CommitOffsetRequest)(nil),            // 21: streamhouse.v1.CommitOffsetRequest
-	(*GetOffsetRequest)(nil),               // 22: streamhouse.v1.GetOffsetRequest
-	(*GroupHeartbeatRequest)(nil),          // 23: streamhouse.v1.GroupHeartbeatRequest
-	(*LeaveGroupRequest)(nil),              // 24: streamhouse.v1.LeaveGroupRequest
-	(*ListGroupsRequest)(nil),              // 25: streamhouse.v1.ListGroupsRequest
-	(*DescribeGroupRequest)(nil),           // 26: streamhouse.v1.DescribeGroupRequest
-	(*DeleteGroupRequest)(nil),             // 27: streamhouse.v1.DeleteGroupRequest
-	(*ResetOffsetsRequest)(nil),            // 28: streamhouse.v1.ResetOffsetsRequest
-	(*PlanGroupUndoRequest)(nil),           // 29: streamhouse.v1.PlanGroupUndoRequest
-	(*UndoGroupRequest)(nil),               // 30: streamhouse.v1.UndoGroupRequest
-	(*ListTransactionsRequest)(nil),        // 31: streamhouse.v1.ListTransactionsRequest
-	(*DescribeTransactionRequest)(nil),     // 32: streamhouse.v1.DescribeTransactionRequest
-	(*AbortTransactionRequest)(nil),        // 33: streamhouse.v1.AbortTransactionRequest
-	(*GetClusterStatusRequest)(nil),        // 34: streamhouse.v1.GetClusterStatusRequest
-	(*ListClusterEventsRequest)(nil),       // 35: streamhouse.v1.ListClusterEventsRequest
-	(*ListClientsRequest)(nil),             // 36: streamhouse.v1.ListClientsRequest
-	(*GetClusterStorageRequest)(nil),       // 37: streamhouse.v1.GetClusterStorageRequest
-	(*DrainNodeRequest)(nil),               // 38: streamhouse.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),             // 39: streamhouse.v1.UndrainNodeRequest
-	(*CordonNodeRequest)(nil),              // 40: streamhouse.v1.CordonNodeRequest
-	(*UncordonNodeRequest)(nil),            // 41: streamhouse.v1.UncordonNodeRequest
-	(*DecommissionNodeRequest)(nil),        // 42: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),          // 43: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),             // 44: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),            // 45: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),               // 46: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),             // 47: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),             // 48: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),            // 49: streamhouse.v1.DeleteTopicResponse
-	(*DeleteTopicPermanentlyResponse)(nil), // 50: streamhouse.v1.DeleteTopicPermanentlyResponse
-	(*ListDeletedTopicsResponse)(nil),      // 51: streamhouse.v1.ListDeletedTopicsResponse
-	(*UndeleteTopicResponse)(nil),          // 52: streamhouse.v1.UndeleteTopicResponse
-	(*TrimTopicResponse)(nil),              // 53: streamhouse.v1.TrimTopicResponse
-	(*InitProducerResponse)(nil),           // 54: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),                // 55: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),           // 56: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil),   // 57: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceConditionalResponse)(nil),     // 58: streamhouse.v1.ProduceConditionalResponse
-	(*ProduceStreamResponse)(nil),          // 59: streamhouse.v1.ProduceStreamResponse
-	(*InitTransactionsResponse)(nil),       // 60: streamhouse.v1.InitTransactionsResponse
-	(*CommitTransactionResponse)(nil),      // 61: streamhouse.v1.CommitTransactionResponse
-	(*ConsumeResponse)(nil),                // 62: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil),   // 63: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),          // 64: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),            // 65: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),           // 66: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),              // 67: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),         // 68: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),             // 69: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),             // 70: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),          // 71: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),            // 72: streamhouse.v1.DeleteGroupResponse
-	(*ResetOffsetsResponse)(nil),           // 73: streamhouse.v1.ResetOffsetsResponse
-	(*PlanGroupUndoResponse)(nil),          // 74: streamhouse.v1.PlanGroupUndoResponse
-	(*UndoGroupResponse)(nil),              // 75: streamhouse.v1.UndoGroupResponse
-	(*ListTransactionsResponse)(nil),       // 76: streamhouse.v1.ListTransactionsResponse
-	(*DescribeTransactionResponse)(nil),    // 77: streamhouse.v1.DescribeTransactionResponse
-	(*AbortTransactionResponse)(nil),       // 78: streamhouse.v1.AbortTransactionResponse
-	(*GetClusterStatusResponse)(nil),       // 79: streamhouse.v1.GetClusterStatusResponse
-	(*ListClusterEventsResponse)(nil),      // 80: streamhouse.v1.ListClusterEventsResponse
-	(*ListClientsResponse)(nil),            // 81: streamhouse.v1.ListClientsResponse
-	(*GetClusterStorageResponse)(nil),      // 82: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),              // 83: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),            // 84: streamhouse.v1.UndrainNodeResponse
-	(*CordonNodeResponse)(nil),             // 85: streamhouse.v1.CordonNodeResponse
-	(*UncordonNodeResponse)(nil),           // 86: streamhouse.v1.UncordonNodeResponse
-	(*DecommissionNodeResponse)(nil),       // 87: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),         // 88: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),            // 89: streamhouse.v1.HoldUpgradeResponse
+	(*ConsumePartitionsRequest)(nil),       // 20: streamhouse.v1.ConsumePartitionsRequest
+	(*ListOffsetsRequest)(nil),             // 21: streamhouse.v1.ListOffsetsRequest
+	(*CommitOffsetRequest)(nil),            // 22: streamhouse.v1.CommitOffsetRequest
+	(*GetOffsetRequest)(nil),               // 23: streamhouse.v1.GetOffsetRequest
+	(*GroupHeartbeatRequest)(nil),          // 24: streamhouse.v1.GroupHeartbeatRequest
+	(*LeaveGroupRequest)(nil),              // 25: streamhouse.v1.LeaveGroupRequest
+	(*ListGroupsRequest)(nil),              // 26: streamhouse.v1.ListGroupsRequest
+	(*DescribeGroupRequest)(nil),           // 27: streamhouse.v1.DescribeGroupRequest
+	(*DeleteGroupRequest)(nil),             // 28: streamhouse.v1.DeleteGroupRequest
+	(*ResetOffsetsRequest)(nil),            // 29: streamhouse.v1.ResetOffsetsRequest
+	(*PlanGroupUndoRequest)(nil),           // 30: streamhouse.v1.PlanGroupUndoRequest
+	(*UndoGroupRequest)(nil),               // 31: streamhouse.v1.UndoGroupRequest
+	(*ListTransactionsRequest)(nil),        // 32: streamhouse.v1.ListTransactionsRequest
+	(*DescribeTransactionRequest)(nil),     // 33: streamhouse.v1.DescribeTransactionRequest
+	(*AbortTransactionRequest)(nil),        // 34: streamhouse.v1.AbortTransactionRequest
+	(*GetClusterStatusRequest)(nil),        // 35: streamhouse.v1.GetClusterStatusRequest
+	(*ListClusterEventsRequest)(nil),       // 36: streamhouse.v1.ListClusterEventsRequest
+	(*ListClientsRequest)(nil),             // 37: streamhouse.v1.ListClientsRequest
+	(*GetClusterStorageRequest)(nil),       // 38: streamhouse.v1.GetClusterStorageRequest
+	(*DrainNodeRequest)(nil),               // 39: streamhouse.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),             // 40: streamhouse.v1.UndrainNodeRequest
+	(*CordonNodeRequest)(nil),              // 41: streamhouse.v1.CordonNodeRequest
+	(*UncordonNodeRequest)(nil),            // 42: streamhouse.v1.UncordonNodeRequest
+	(*DecommissionNodeRequest)(nil),        // 43: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),          // 44: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),             // 45: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),            // 46: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),               // 47: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),             // 48: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),             // 49: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),            // 50: streamhouse.v1.DeleteTopicResponse
+	(*DeleteTopicPermanentlyResponse)(nil), // 51: streamhouse.v1.DeleteTopicPermanentlyResponse
+	(*ListDeletedTopicsResponse)(nil),      // 52: streamhouse.v1.ListDeletedTopicsResponse
+	(*UndeleteTopicResponse)(nil),          // 53: streamhouse.v1.UndeleteTopicResponse
+	(*TrimTopicResponse)(nil),              // 54: streamhouse.v1.TrimTopicResponse
+	(*InitProducerResponse)(nil),           // 55: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),                // 56: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),           // 57: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil),   // 58: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceConditionalResponse)(nil),     // 59: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamResponse)(nil),          // 60: streamhouse.v1.ProduceStreamResponse
+	(*InitTransactionsResponse)(nil),       // 61: streamhouse.v1.InitTransactionsResponse
+	(*CommitTransactionResponse)(nil),      // 62: streamhouse.v1.CommitTransactionResponse
+	(*ConsumeResponse)(nil),                // 63: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil),   // 64: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),          // 65: streamhouse.v1.ConsumeStreamResponse
+	(*ConsumePartitionsResponse)(nil),      // 66: streamhouse.v1.ConsumePartitionsResponse
+	(*ListOffsetsResponse)(nil),            // 67: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),           // 68: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),              // 69: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),         // 70: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),             // 71: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),             // 72: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),          // 73: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),            // 74: streamhouse.v1.DeleteGroupResponse
+	(*ResetOffsetsResponse)(nil),           // 75: streamhouse.v1.ResetOffsetsResponse
+	(*PlanGroupUndoResponse)(nil),          // 76: streamhouse.v1.PlanGroupUndoResponse
+	(*UndoGroupResponse)(nil),              // 77: streamhouse.v1.UndoGroupResponse
+	(*ListTransactionsResponse)(nil),       // 78: streamhouse.v1.ListTransactionsResponse
+	(*DescribeTransactionResponse)(nil),    // 79: streamhouse.v1.DescribeTransactionResponse
+	(*AbortTransactionResponse)(nil),       // 80: streamhouse.v1.AbortTransactionResponse
+	(*GetClusterStatusResponse)(nil),       // 81: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),      // 82: streamhouse.v1.ListClusterEventsResponse
+	(*ListClientsResponse)(nil),            // 83: streamhouse.v1.ListClientsResponse
+	(*GetClusterStorageResponse)(nil),      // 84: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),              // 85: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),            // 86: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeResponse)(nil),             // 87: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeResponse)(nil),           // 88: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeResponse)(nil),       // 89: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),         // 90: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),            // 91: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -191,78 +194,80 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	17, // 17: streamhouse.v1.StreamHouseService.Consume:input_type -> streamhouse.v1.ConsumeRequest
 	18, // 18: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:input_type -> streamhouse.v1.ConsumeRecordBatchesRequest
 	19, // 19: streamhouse.v1.StreamHouseService.ConsumeStream:input_type -> streamhouse.v1.ConsumeStreamRequest
-	20, // 20: streamhouse.v1.StreamHouseService.ListOffsets:input_type -> streamhouse.v1.ListOffsetsRequest
-	21, // 21: streamhouse.v1.StreamHouseService.CommitOffset:input_type -> streamhouse.v1.CommitOffsetRequest
-	22, // 22: streamhouse.v1.StreamHouseService.GetOffset:input_type -> streamhouse.v1.GetOffsetRequest
-	23, // 23: streamhouse.v1.StreamHouseService.GroupHeartbeat:input_type -> streamhouse.v1.GroupHeartbeatRequest
-	24, // 24: streamhouse.v1.StreamHouseService.LeaveGroup:input_type -> streamhouse.v1.LeaveGroupRequest
-	25, // 25: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
-	26, // 26: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
-	27, // 27: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
-	28, // 28: streamhouse.v1.StreamHouseService.ResetOffsets:input_type -> streamhouse.v1.ResetOffsetsRequest
-	29, // 29: streamhouse.v1.StreamHouseService.PlanGroupUndo:input_type -> streamhouse.v1.PlanGroupUndoRequest
-	30, // 30: streamhouse.v1.StreamHouseService.UndoGroup:input_type -> streamhouse.v1.UndoGroupRequest
-	31, // 31: streamhouse.v1.StreamHouseService.ListTransactions:input_type -> streamhouse.v1.ListTransactionsRequest
-	32, // 32: streamhouse.v1.StreamHouseService.DescribeTransaction:input_type -> streamhouse.v1.DescribeTransactionRequest
-	33, // 33: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
-	34, // 34: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
-	35, // 35: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
-	36, // 36: streamhouse.v1.ClusterService.ListClients:input_type -> streamhouse.v1.ListClientsRequest
-	37, // 37: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
-	38, // 38: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
-	39, // 39: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	40, // 40: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
-	41, // 41: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
-	42, // 42: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	43, // 43: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	44, // 44: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	45, // 45: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	46, // 46: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	47, // 47: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	48, // 48: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	49, // 49: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	50, // 50: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:output_type -> streamhouse.v1.DeleteTopicPermanentlyResponse
-	51, // 51: streamhouse.v1.StreamHouseService.ListDeletedTopics:output_type -> streamhouse.v1.ListDeletedTopicsResponse
-	52, // 52: streamhouse.v1.StreamHouseService.UndeleteTopic:output_type -> streamhouse.v1.UndeleteTopicResponse
-	53, // 53: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
-	54, // 54: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	55, // 55: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	56, // 56: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	57, // 57: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	58, // 58: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
-	59, // 59: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	60, // 60: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
-	61, // 61: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
-	62, // 62: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	63, // 63: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	64, // 64: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	65, // 65: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	66, // 66: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	67, // 67: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	68, // 68: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	69, // 69: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	70, // 70: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	71, // 71: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	72, // 72: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	73, // 73: streamhouse.v1.StreamHouseService.ResetOffsets:output_type -> streamhouse.v1.ResetOffsetsResponse
-	74, // 74: streamhouse.v1.StreamHouseService.PlanGroupUndo:output_type -> streamhouse.v1.PlanGroupUndoResponse
-	75, // 75: streamhouse.v1.StreamHouseService.UndoGroup:output_type -> streamhouse.v1.UndoGroupResponse
-	76, // 76: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
-	77, // 77: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
-	78, // 78: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
-	79, // 79: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	80, // 80: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
-	81, // 81: streamhouse.v1.ClusterService.ListClients:output_type -> streamhouse.v1.ListClientsResponse
-	82, // 82: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	83, // 83: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	84, // 84: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	85, // 85: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
-	86, // 86: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
-	87, // 87: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	88, // 88: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	89, // 89: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	45, // [45:90] is the sub-list for method output_type
-	0,  // [0:45] is the sub-list for method input_type
+	20, // 20: streamhouse.v1.StreamHouseService.ConsumePartitions:input_type -> streamhouse.v1.ConsumePartitionsRequest
+	21, // 21: streamhouse.v1.StreamHouseService.ListOffsets:input_type -> streamhouse.v1.ListOffsetsRequest
+	22, // 22: streamhouse.v1.StreamHouseService.CommitOffset:input_type -> streamhouse.v1.CommitOffsetRequest
+	23, // 23: streamhouse.v1.StreamHouseService.GetOffset:input_type -> streamhouse.v1.GetOffsetRequest
+	24, // 24: streamhouse.v1.StreamHouseService.GroupHeartbeat:input_type -> streamhouse.v1.GroupHeartbeatRequest
+	25, // 25: streamhouse.v1.StreamHouseService.LeaveGroup:input_type -> streamhouse.v1.LeaveGroupRequest
+	26, // 26: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
+	27, // 27: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
+	28, // 28: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
+	29, // 29: streamhouse.v1.StreamHouseService.ResetOffsets:input_type -> streamhouse.v1.ResetOffsetsRequest
+	30, // 30: streamhouse.v1.StreamHouseService.PlanGroupUndo:input_type -> streamhouse.v1.PlanGroupUndoRequest
+	31, // 31: streamhouse.v1.StreamHouseService.UndoGroup:input_type -> streamhouse.v1.UndoGroupRequest
+	32, // 32: streamhouse.v1.StreamHouseService.ListTransactions:input_type -> streamhouse.v1.ListTransactionsRequest
+	33, // 33: streamhouse.v1.StreamHouseService.DescribeTransaction:input_type -> streamhouse.v1.DescribeTransactionRequest
+	34, // 34: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
+	35, // 35: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
+	36, // 36: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
+	37, // 37: streamhouse.v1.ClusterService.ListClients:input_type -> streamhouse.v1.ListClientsRequest
+	38, // 38: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
+	39, // 39: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
+	40, // 40: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
+	41, // 41: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
+	42, // 42: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
+	43, // 43: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	44, // 44: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	45, // 45: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	46, // 46: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	47, // 47: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	48, // 48: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	49, // 49: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	50, // 50: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	51, // 51: streamhouse.v1.StreamHouseService.DeleteTopicPermanently:output_type -> streamhouse.v1.DeleteTopicPermanentlyResponse
+	52, // 52: streamhouse.v1.StreamHouseService.ListDeletedTopics:output_type -> streamhouse.v1.ListDeletedTopicsResponse
+	53, // 53: streamhouse.v1.StreamHouseService.UndeleteTopic:output_type -> streamhouse.v1.UndeleteTopicResponse
+	54, // 54: streamhouse.v1.StreamHouseService.TrimTopic:output_type -> streamhouse.v1.TrimTopicResponse
+	55, // 55: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	56, // 56: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	57, // 57: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	58, // 58: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	59, // 59: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
+	60, // 60: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	61, // 61: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
+	62, // 62: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
+	63, // 63: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	64, // 64: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	65, // 65: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	66, // 66: streamhouse.v1.StreamHouseService.ConsumePartitions:output_type -> streamhouse.v1.ConsumePartitionsResponse
+	67, // 67: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	68, // 68: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	69, // 69: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	70, // 70: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	71, // 71: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	72, // 72: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	73, // 73: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	74, // 74: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	75, // 75: streamhouse.v1.StreamHouseService.ResetOffsets:output_type -> streamhouse.v1.ResetOffsetsResponse
+	76, // 76: streamhouse.v1.StreamHouseService.PlanGroupUndo:output_type -> streamhouse.v1.PlanGroupUndoResponse
+	77, // 77: streamhouse.v1.StreamHouseService.UndoGroup:output_type -> streamhouse.v1.UndoGroupResponse
+	78, // 78: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
+	79, // 79: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
+	80, // 80: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
+	81, // 81: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	82, // 82: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	83, // 83: streamhouse.v1.ClusterService.ListClients:output_type -> streamhouse.v1.ListClientsResponse
+	84, // 84: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	85, // 85: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	86, // 86: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	87, // 87: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
+	88, // 88: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
+	89, // 89: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	90, // 90: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	91, // 91: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	46, // [46:92] is the sub-list for method output_type
+	0,  // [0:46] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -276,6 +281,7 @@ func file_streamhouse_v1_service_proto_init() {
 	file_streamhouse_v1_client_proto_init()
 	file_streamhouse_v1_cluster_proto_init()
 	file_streamhouse_v1_consume_proto_init()
+	file_streamhouse_v1_consume_partitions_proto_init()
 	file_streamhouse_v1_group_proto_init()
 	file_streamhouse_v1_group_undo_proto_init()
 	file_streamhouse_v1_produce_proto_init()

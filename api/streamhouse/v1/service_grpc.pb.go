@@ -39,6 +39,7 @@ const (
 	StreamHouseService_Consume_FullMethodName                = "/streamhouse.v1.StreamHouseService/Consume"
 	StreamHouseService_ConsumeRecordBatches_FullMethodName   = "/streamhouse.v1.StreamHouseService/ConsumeRecordBatches"
 	StreamHouseService_ConsumeStream_FullMethodName          = "/streamhouse.v1.StreamHouseService/ConsumeStream"
+	StreamHouseService_ConsumePartitions_FullMethodName      = "/streamhouse.v1.StreamHouseService/ConsumePartitions"
 	StreamHouseService_ListOffsets_FullMethodName            = "/streamhouse.v1.StreamHouseService/ListOffsets"
 	StreamHouseService_CommitOffset_FullMethodName           = "/streamhouse.v1.StreamHouseService/CommitOffset"
 	StreamHouseService_GetOffset_FullMethodName              = "/streamhouse.v1.StreamHouseService/GetOffset"
@@ -113,6 +114,9 @@ type StreamHouseServiceClient interface {
 	ConsumeRecordBatches(ctx context.Context, in *ConsumeRecordBatchesRequest, opts ...grpc.CallOption) (*ConsumeRecordBatchesResponse, error)
 	// ConsumeStream streams records from one partition.
 	ConsumeStream(ctx context.Context, in *ConsumeStreamRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ConsumeStreamResponse], error)
+	// ConsumePartitions follows many partitions on one stream. It continues after the client has closed its side, until
+	// the client cancels it or the node shuts down. Older nodes do not implement it.
+	ConsumePartitions(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConsumePartitionsRequest, ConsumePartitionsResponse], error)
 	// ListOffsets returns the earliest offset, the latest offset, or the offset for a timestamp in partitions of a topic.
 	ListOffsets(ctx context.Context, in *ListOffsetsRequest, opts ...grpc.CallOption) (*ListOffsetsResponse, error)
 	// CommitOffset stores a consumer group's offsets for one topic.
@@ -368,6 +372,19 @@ func (c *streamHouseServiceClient) ConsumeStream(ctx context.Context, in *Consum
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StreamHouseService_ConsumeStreamClient = grpc.ServerStreamingClient[ConsumeStreamResponse]
 
+func (c *streamHouseServiceClient) ConsumePartitions(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConsumePartitionsRequest, ConsumePartitionsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &StreamHouseService_ServiceDesc.Streams[2], StreamHouseService_ConsumePartitions_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ConsumePartitionsRequest, ConsumePartitionsResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type StreamHouseService_ConsumePartitionsClient = grpc.BidiStreamingClient[ConsumePartitionsRequest, ConsumePartitionsResponse]
+
 func (c *streamHouseServiceClient) ListOffsets(ctx context.Context, in *ListOffsetsRequest, opts ...grpc.CallOption) (*ListOffsetsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListOffsetsResponse)
@@ -566,6 +583,9 @@ type StreamHouseServiceServer interface {
 	ConsumeRecordBatches(context.Context, *ConsumeRecordBatchesRequest) (*ConsumeRecordBatchesResponse, error)
 	// ConsumeStream streams records from one partition.
 	ConsumeStream(*ConsumeStreamRequest, grpc.ServerStreamingServer[ConsumeStreamResponse]) error
+	// ConsumePartitions follows many partitions on one stream. It continues after the client has closed its side, until
+	// the client cancels it or the node shuts down. Older nodes do not implement it.
+	ConsumePartitions(grpc.BidiStreamingServer[ConsumePartitionsRequest, ConsumePartitionsResponse]) error
 	// ListOffsets returns the earliest offset, the latest offset, or the offset for a timestamp in partitions of a topic.
 	ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error)
 	// CommitOffset stores a consumer group's offsets for one topic.
@@ -668,6 +688,9 @@ func (UnimplementedStreamHouseServiceServer) ConsumeRecordBatches(context.Contex
 }
 func (UnimplementedStreamHouseServiceServer) ConsumeStream(*ConsumeStreamRequest, grpc.ServerStreamingServer[ConsumeStreamResponse]) error {
 	return status.Error(codes.Unimplemented, "method ConsumeStream not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) ConsumePartitions(grpc.BidiStreamingServer[ConsumePartitionsRequest, ConsumePartitionsResponse]) error {
+	return status.Error(codes.Unimplemented, "method ConsumePartitions not implemented")
 }
 func (UnimplementedStreamHouseServiceServer) ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListOffsets not implemented")
@@ -1074,6 +1097,13 @@ func _StreamHouseService_ConsumeStream_Handler(srv interface{}, stream grpc.Serv
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StreamHouseService_ConsumeStreamServer = grpc.ServerStreamingServer[ConsumeStreamResponse]
 
+func _StreamHouseService_ConsumePartitions_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(StreamHouseServiceServer).ConsumePartitions(&grpc.GenericServerStream[ConsumePartitionsRequest, ConsumePartitionsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type StreamHouseService_ConsumePartitionsServer = grpc.BidiStreamingServer[ConsumePartitionsRequest, ConsumePartitionsResponse]
+
 func _StreamHouseService_ListOffsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListOffsetsRequest)
 	if err := dec(in); err != nil {
@@ -1473,6 +1503,12 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "ConsumeStream",
 			Handler:       _StreamHouseService_ConsumeStream_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "ConsumePartitions",
+			Handler:       _StreamHouseService_ConsumePartitions_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "streamhouse/v1/service.proto",

@@ -2202,6 +2202,176 @@ func (x *FetchResponse) GetAbortedCompleteFrom() int64 {
 	return 0
 }
 
+type AwaitTailsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shard. Only the value in the first request counts.
+	Shard uint32 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The waits to add. Each gets one response, unless a later wait with the same partition_id and committed replaces it.
+	Waits         []*TailWait `protobuf:"bytes,2,rep,name=waits,proto3" json:"waits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitTailsRequest) Reset() {
+	*x = AwaitTailsRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitTailsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitTailsRequest) ProtoMessage() {}
+
+func (x *AwaitTailsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitTailsRequest.ProtoReflect.Descriptor instead.
+func (*AwaitTailsRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *AwaitTailsRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *AwaitTailsRequest) GetWaits() []*TailWait {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+// TailWait waits until a partition has a record at or after an offset. The fields are those of FetchRequest.
+type TailWait struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId   uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	Offset        int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Committed     bool                   `protobuf:"varint,3,opt,name=committed,proto3" json:"committed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailWait) Reset() {
+	*x = TailWait{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailWait) ProtoMessage() {}
+
+func (x *TailWait) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailWait.ProtoReflect.Descriptor instead.
+func (*TailWait) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *TailWait) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *TailWait) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *TailWait) GetCommitted() bool {
+	if x != nil {
+		return x.Committed
+	}
+	return false
+}
+
+// AwaitTailsResponse ends one wait. An empty response is a heartbeat, which the leader sends first and then every second.
+type AwaitTailsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Wait  *TailWait              `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"`
+	// The ends of the partition, and the new records unless they are large. It is not set if the leader could not read
+	// the partition, usually because it has moved.
+	Fetched       *FetchResponse `protobuf:"bytes,2,opt,name=fetched,proto3" json:"fetched,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitTailsResponse) Reset() {
+	*x = AwaitTailsResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitTailsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitTailsResponse) ProtoMessage() {}
+
+func (x *AwaitTailsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitTailsResponse.ProtoReflect.Descriptor instead.
+func (*AwaitTailsResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *AwaitTailsResponse) GetWait() *TailWait {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+func (x *AwaitTailsResponse) GetFetched() *FetchResponse {
+	if x != nil {
+		return x.Fetched
+	}
+	return nil
+}
+
 type FindOffsetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -2213,7 +2383,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2395,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2408,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FindOffsetRequest) GetShard() uint32 {
@@ -2277,7 +2447,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2459,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2472,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FindOffsetResponse) GetOffset() int64 {
@@ -2357,7 +2527,7 @@ type CommitOffsetsRequest struct {
 
 func (x *CommitOffsetsRequest) Reset() {
 	*x = CommitOffsetsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2539,7 @@ func (x *CommitOffsetsRequest) String() string {
 func (*CommitOffsetsRequest) ProtoMessage() {}
 
 func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2552,7 @@ func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CommitOffsetsRequest) GetShard() uint32 {
@@ -2445,7 +2615,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2457,7 +2627,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2470,7 +2640,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupOffset) GetPartitionId() uint64 {
@@ -2504,7 +2674,7 @@ type CommitOffsetsResponse struct {
 
 func (x *CommitOffsetsResponse) Reset() {
 	*x = CommitOffsetsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +2686,7 @@ func (x *CommitOffsetsResponse) String() string {
 func (*CommitOffsetsResponse) ProtoMessage() {}
 
 func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +2699,7 @@ func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CommitOffsetsResponse) GetPrevious() []*GroupOffset {
@@ -2553,7 +2723,7 @@ type UndoGroupRequest struct {
 
 func (x *UndoGroupRequest) Reset() {
 	*x = UndoGroupRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2735,7 @@ func (x *UndoGroupRequest) String() string {
 func (*UndoGroupRequest) ProtoMessage() {}
 
 func (x *UndoGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2748,7 @@ func (x *UndoGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoGroupRequest.ProtoReflect.Descriptor instead.
 func (*UndoGroupRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UndoGroupRequest) GetShard() uint32 {
@@ -2618,7 +2788,7 @@ type UndoGroupResponse struct {
 
 func (x *UndoGroupResponse) Reset() {
 	*x = UndoGroupResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +2800,7 @@ func (x *UndoGroupResponse) String() string {
 func (*UndoGroupResponse) ProtoMessage() {}
 
 func (x *UndoGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +2813,7 @@ func (x *UndoGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoGroupResponse.ProtoReflect.Descriptor instead.
 func (*UndoGroupResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UndoGroupResponse) GetPlan() *v1.GroupUndoPlan {
@@ -2667,7 +2837,7 @@ type FetchOffsetsRequest struct {
 
 func (x *FetchOffsetsRequest) Reset() {
 	*x = FetchOffsetsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2849,7 @@ func (x *FetchOffsetsRequest) String() string {
 func (*FetchOffsetsRequest) ProtoMessage() {}
 
 func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2862,7 @@ func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FetchOffsetsRequest) GetShard() uint32 {
@@ -2732,7 +2902,7 @@ type FetchOffsetsResponse struct {
 
 func (x *FetchOffsetsResponse) Reset() {
 	*x = FetchOffsetsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2914,7 @@ func (x *FetchOffsetsResponse) String() string {
 func (*FetchOffsetsResponse) ProtoMessage() {}
 
 func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2927,7 @@ func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FetchOffsetsResponse) GetOffsets() []*GroupOffset {
@@ -2778,7 +2948,7 @@ type RunGroupRequest struct {
 
 func (x *RunGroupRequest) Reset() {
 	*x = RunGroupRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +2960,7 @@ func (x *RunGroupRequest) String() string {
 func (*RunGroupRequest) ProtoMessage() {}
 
 func (x *RunGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +2973,7 @@ func (x *RunGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunGroupRequest.ProtoReflect.Descriptor instead.
 func (*RunGroupRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RunGroupRequest) GetShard() uint32 {
@@ -2833,7 +3003,7 @@ type RunGroupResponse struct {
 
 func (x *RunGroupResponse) Reset() {
 	*x = RunGroupResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +3015,7 @@ func (x *RunGroupResponse) String() string {
 func (*RunGroupResponse) ProtoMessage() {}
 
 func (x *RunGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +3028,7 @@ func (x *RunGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunGroupResponse.ProtoReflect.Descriptor instead.
 func (*RunGroupResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RunGroupResponse) GetMemberEpoch() int32 {
@@ -2893,7 +3063,7 @@ type GetGroupsRequest struct {
 
 func (x *GetGroupsRequest) Reset() {
 	*x = GetGroupsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +3075,7 @@ func (x *GetGroupsRequest) String() string {
 func (*GetGroupsRequest) ProtoMessage() {}
 
 func (x *GetGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +3088,7 @@ func (x *GetGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupsRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetGroupsRequest) GetShard() uint32 {
@@ -2947,7 +3117,7 @@ type GetGroupsResponse struct {
 
 func (x *GetGroupsResponse) Reset() {
 	*x = GetGroupsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3129,7 @@ func (x *GetGroupsResponse) String() string {
 func (*GetGroupsResponse) ProtoMessage() {}
 
 func (x *GetGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3142,7 @@ func (x *GetGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupsResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetGroupsResponse) GetGroups() [][]byte {
@@ -2999,7 +3169,7 @@ type GetMirroredGroupsRequest struct {
 
 func (x *GetMirroredGroupsRequest) Reset() {
 	*x = GetMirroredGroupsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3011,7 +3181,7 @@ func (x *GetMirroredGroupsRequest) String() string {
 func (*GetMirroredGroupsRequest) ProtoMessage() {}
 
 func (x *GetMirroredGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3024,7 +3194,7 @@ func (x *GetMirroredGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirroredGroupsRequest.ProtoReflect.Descriptor instead.
 func (*GetMirroredGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetMirroredGroupsRequest) GetShard() uint32 {
@@ -3050,7 +3220,7 @@ type GetMirroredGroupsResponse struct {
 
 func (x *GetMirroredGroupsResponse) Reset() {
 	*x = GetMirroredGroupsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3232,7 @@ func (x *GetMirroredGroupsResponse) String() string {
 func (*GetMirroredGroupsResponse) ProtoMessage() {}
 
 func (x *GetMirroredGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3245,7 @@ func (x *GetMirroredGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirroredGroupsResponse.ProtoReflect.Descriptor instead.
 func (*GetMirroredGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetMirroredGroupsResponse) GetGroups() []*MirroredGroup {
@@ -3098,7 +3268,7 @@ type MirroredGroup struct {
 
 func (x *MirroredGroup) Reset() {
 	*x = MirroredGroup{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3280,7 @@ func (x *MirroredGroup) String() string {
 func (*MirroredGroup) ProtoMessage() {}
 
 func (x *MirroredGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3293,7 @@ func (x *MirroredGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirroredGroup.ProtoReflect.Descriptor instead.
 func (*MirroredGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *MirroredGroup) GetName() string {
@@ -3165,7 +3335,7 @@ type ProbePartitionsRequest struct {
 
 func (x *ProbePartitionsRequest) Reset() {
 	*x = ProbePartitionsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3177,7 +3347,7 @@ func (x *ProbePartitionsRequest) String() string {
 func (*ProbePartitionsRequest) ProtoMessage() {}
 
 func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3190,7 +3360,7 @@ func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ProbePartitionsRequest) GetShard() uint32 {
@@ -3219,7 +3389,7 @@ type PartitionProbe struct {
 
 func (x *PartitionProbe) Reset() {
 	*x = PartitionProbe{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3401,7 @@ func (x *PartitionProbe) String() string {
 func (*PartitionProbe) ProtoMessage() {}
 
 func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3414,7 @@ func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbe.ProtoReflect.Descriptor instead.
 func (*PartitionProbe) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PartitionProbe) GetPartitionId() uint64 {
@@ -3271,7 +3441,7 @@ type ProbePartitionsResponse struct {
 
 func (x *ProbePartitionsResponse) Reset() {
 	*x = ProbePartitionsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3283,7 +3453,7 @@ func (x *ProbePartitionsResponse) String() string {
 func (*ProbePartitionsResponse) ProtoMessage() {}
 
 func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3296,7 +3466,7 @@ func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ProbePartitionsResponse) GetResults() []*PartitionProbeResult {
@@ -3322,7 +3492,7 @@ type PartitionProbeResult struct {
 
 func (x *PartitionProbeResult) Reset() {
 	*x = PartitionProbeResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3504,7 @@ func (x *PartitionProbeResult) String() string {
 func (*PartitionProbeResult) ProtoMessage() {}
 
 func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3517,7 @@ func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbeResult.ProtoReflect.Descriptor instead.
 func (*PartitionProbeResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PartitionProbeResult) GetHighWatermark() int64 {
@@ -3389,7 +3559,7 @@ type GetGroupSummariesRequest struct {
 
 func (x *GetGroupSummariesRequest) Reset() {
 	*x = GetGroupSummariesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3571,7 @@ func (x *GetGroupSummariesRequest) String() string {
 func (*GetGroupSummariesRequest) ProtoMessage() {}
 
 func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3584,7 @@ func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetGroupSummariesRequest) GetShard() uint32 {
@@ -3442,7 +3612,7 @@ type GetGroupSummariesResponse struct {
 
 func (x *GetGroupSummariesResponse) Reset() {
 	*x = GetGroupSummariesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3454,7 +3624,7 @@ func (x *GetGroupSummariesResponse) String() string {
 func (*GetGroupSummariesResponse) ProtoMessage() {}
 
 func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3467,7 +3637,7 @@ func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetGroupSummariesResponse) GetGroups() []*GroupSummary {
@@ -3499,7 +3669,7 @@ type GroupSummary struct {
 
 func (x *GroupSummary) Reset() {
 	*x = GroupSummary{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3681,7 @@ func (x *GroupSummary) String() string {
 func (*GroupSummary) ProtoMessage() {}
 
 func (x *GroupSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3694,7 @@ func (x *GroupSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
 func (*GroupSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GroupSummary) GetName() string {
@@ -3581,7 +3751,7 @@ type TopicLag struct {
 
 func (x *TopicLag) Reset() {
 	*x = TopicLag{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3763,7 @@ func (x *TopicLag) String() string {
 func (*TopicLag) ProtoMessage() {}
 
 func (x *TopicLag) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3776,7 @@ func (x *TopicLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicLag.ProtoReflect.Descriptor instead.
 func (*TopicLag) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TopicLag) GetTopic() string {
@@ -3640,7 +3810,7 @@ type GetGroupReportRequest struct {
 
 func (x *GetGroupReportRequest) Reset() {
 	*x = GetGroupReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3652,7 +3822,7 @@ func (x *GetGroupReportRequest) String() string {
 func (*GetGroupReportRequest) ProtoMessage() {}
 
 func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3665,7 +3835,7 @@ func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetGroupReportRequest) GetShard() uint32 {
@@ -3693,7 +3863,7 @@ type GetGroupReportResponse struct {
 
 func (x *GetGroupReportResponse) Reset() {
 	*x = GetGroupReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3875,7 @@ func (x *GetGroupReportResponse) String() string {
 func (*GetGroupReportResponse) ProtoMessage() {}
 
 func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3888,7 @@ func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetGroupReportResponse) GetPartitions() []*GroupPartitionReport {
@@ -3750,7 +3920,7 @@ type GroupPartitionReport struct {
 
 func (x *GroupPartitionReport) Reset() {
 	*x = GroupPartitionReport{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3932,7 @@ func (x *GroupPartitionReport) String() string {
 func (*GroupPartitionReport) ProtoMessage() {}
 
 func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3945,7 @@ func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartitionReport.ProtoReflect.Descriptor instead.
 func (*GroupPartitionReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GroupPartitionReport) GetPartitionId() uint64 {
@@ -3837,7 +4007,7 @@ type GroupRebalance struct {
 
 func (x *GroupRebalance) Reset() {
 	*x = GroupRebalance{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4019,7 @@ func (x *GroupRebalance) String() string {
 func (*GroupRebalance) ProtoMessage() {}
 
 func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4032,7 @@ func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRebalance.ProtoReflect.Descriptor instead.
 func (*GroupRebalance) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GroupRebalance) GetStartedMs() int64 {
@@ -3922,7 +4092,7 @@ type GetNodeReportRequest struct {
 
 func (x *GetNodeReportRequest) Reset() {
 	*x = GetNodeReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +4104,7 @@ func (x *GetNodeReportRequest) String() string {
 func (*GetNodeReportRequest) ProtoMessage() {}
 
 func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +4117,7 @@ func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
 }
 
 type GetNodeReportResponse struct {
@@ -3959,7 +4129,7 @@ type GetNodeReportResponse struct {
 
 func (x *GetNodeReportResponse) Reset() {
 	*x = GetNodeReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4141,7 @@ func (x *GetNodeReportResponse) String() string {
 func (*GetNodeReportResponse) ProtoMessage() {}
 
 func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4154,7 @@ func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetNodeReportResponse) GetReport() *v11.NodeReport {
@@ -4005,7 +4175,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4187,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4200,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Group) GetMetadata() bool {
@@ -4058,7 +4228,7 @@ type GetReplicaRequest struct {
 
 func (x *GetReplicaRequest) Reset() {
 	*x = GetReplicaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4240,7 @@ func (x *GetReplicaRequest) String() string {
 func (*GetReplicaRequest) ProtoMessage() {}
 
 func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4253,7 @@ func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetReplicaRequest) GetGroup() *Group {
@@ -4136,7 +4306,7 @@ type GetReplicaResponse struct {
 
 func (x *GetReplicaResponse) Reset() {
 	*x = GetReplicaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +4318,7 @@ func (x *GetReplicaResponse) String() string {
 func (*GetReplicaResponse) ProtoMessage() {}
 
 func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +4331,7 @@ func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetReplicaResponse) GetReplicaId() string {
@@ -4292,7 +4462,7 @@ type GetReplicasRequest struct {
 
 func (x *GetReplicasRequest) Reset() {
 	*x = GetReplicasRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +4474,7 @@ func (x *GetReplicasRequest) String() string {
 func (*GetReplicasRequest) ProtoMessage() {}
 
 func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +4487,7 @@ func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetReplicasRequest) GetShards() []uint32 {
@@ -4337,7 +4507,7 @@ type GetReplicasResponse struct {
 
 func (x *GetReplicasResponse) Reset() {
 	*x = GetReplicasResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +4519,7 @@ func (x *GetReplicasResponse) String() string {
 func (*GetReplicasResponse) ProtoMessage() {}
 
 func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +4532,7 @@ func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetReplicasResponse) GetReplicas() map[uint32]*GetReplicaResponse {
@@ -4383,7 +4553,7 @@ type GetEventsRequest struct {
 
 func (x *GetEventsRequest) Reset() {
 	*x = GetEventsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4395,7 +4565,7 @@ func (x *GetEventsRequest) String() string {
 func (*GetEventsRequest) ProtoMessage() {}
 
 func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4408,7 +4578,7 @@ func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsRequest.ProtoReflect.Descriptor instead.
 func (*GetEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetEventsRequest) GetChecksResources() bool {
@@ -4428,7 +4598,7 @@ type GetEventsResponse struct {
 
 func (x *GetEventsResponse) Reset() {
 	*x = GetEventsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4440,7 +4610,7 @@ func (x *GetEventsResponse) String() string {
 func (*GetEventsResponse) ProtoMessage() {}
 
 func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4453,7 +4623,7 @@ func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsResponse.ProtoReflect.Descriptor instead.
 func (*GetEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetEventsResponse) GetEvents() []*Event {
@@ -4489,7 +4659,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4501,7 +4671,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4514,7 +4684,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -4606,7 +4776,7 @@ type EventResource struct {
 
 func (x *EventResource) Reset() {
 	*x = EventResource{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4788,7 @@ func (x *EventResource) String() string {
 func (*EventResource) ProtoMessage() {}
 
 func (x *EventResource) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4801,7 @@ func (x *EventResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResource.ProtoReflect.Descriptor instead.
 func (*EventResource) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *EventResource) GetType() string {
@@ -4665,7 +4835,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +4847,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +4860,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Election) GetTerm() uint64 {
@@ -4740,7 +4910,7 @@ type DigestLogRequest struct {
 
 func (x *DigestLogRequest) Reset() {
 	*x = DigestLogRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4752,7 +4922,7 @@ func (x *DigestLogRequest) String() string {
 func (*DigestLogRequest) ProtoMessage() {}
 
 func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4765,7 +4935,7 @@ func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogRequest.ProtoReflect.Descriptor instead.
 func (*DigestLogRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DigestLogRequest) GetGroup() *Group {
@@ -4805,7 +4975,7 @@ type DigestLogResponse struct {
 
 func (x *DigestLogResponse) Reset() {
 	*x = DigestLogResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4817,7 +4987,7 @@ func (x *DigestLogResponse) String() string {
 func (*DigestLogResponse) ProtoMessage() {}
 
 func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4830,7 +5000,7 @@ func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogResponse.ProtoReflect.Descriptor instead.
 func (*DigestLogResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DigestLogResponse) GetReplicaId() string {
@@ -4873,7 +5043,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4885,7 +5055,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4898,7 +5068,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Server) GetReplicaId() string {
@@ -4937,7 +5107,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4949,7 +5119,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4962,7 +5132,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() *Group {
@@ -5009,7 +5179,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5021,7 +5191,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5034,7 +5204,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ChangeMembershipResponse) GetIndex() uint64 {
@@ -5054,7 +5224,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5066,7 +5236,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5079,7 +5249,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TransferLeadershipRequest) GetGroup() *Group {
@@ -5104,7 +5274,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5116,7 +5286,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5129,7 +5299,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
 }
 
 type ForwardKafkaRequest struct {
@@ -5154,7 +5324,7 @@ type ForwardKafkaRequest struct {
 
 func (x *ForwardKafkaRequest) Reset() {
 	*x = ForwardKafkaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5166,7 +5336,7 @@ func (x *ForwardKafkaRequest) String() string {
 func (*ForwardKafkaRequest) ProtoMessage() {}
 
 func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5179,7 +5349,7 @@ func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaRequest.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ForwardKafkaRequest) GetKey() int32 {
@@ -5248,7 +5418,7 @@ type ForwardKafkaResponse struct {
 
 func (x *ForwardKafkaResponse) Reset() {
 	*x = ForwardKafkaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5430,7 @@ func (x *ForwardKafkaResponse) String() string {
 func (*ForwardKafkaResponse) ProtoMessage() {}
 
 func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5443,7 @@ func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaResponse.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ForwardKafkaResponse) GetBody() []byte {
@@ -5298,7 +5468,7 @@ type SampleKey struct {
 
 func (x *SampleKey) Reset() {
 	*x = SampleKey{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5310,7 +5480,7 @@ func (x *SampleKey) String() string {
 func (*SampleKey) ProtoMessage() {}
 
 func (x *SampleKey) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5323,7 +5493,7 @@ func (x *SampleKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleKey.ProtoReflect.Descriptor instead.
 func (*SampleKey) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SampleKey) GetTopic() string {
@@ -5369,7 +5539,7 @@ type RankSamplesRequest struct {
 
 func (x *RankSamplesRequest) Reset() {
 	*x = RankSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5381,7 +5551,7 @@ func (x *RankSamplesRequest) String() string {
 func (*RankSamplesRequest) ProtoMessage() {}
 
 func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5394,7 +5564,7 @@ func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesRequest.ProtoReflect.Descriptor instead.
 func (*RankSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RankSamplesRequest) GetTimeMs() int64 {
@@ -5441,7 +5611,7 @@ type RankSamplesResponse struct {
 
 func (x *RankSamplesResponse) Reset() {
 	*x = RankSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5453,7 +5623,7 @@ func (x *RankSamplesResponse) String() string {
 func (*RankSamplesResponse) ProtoMessage() {}
 
 func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5466,7 +5636,7 @@ func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesResponse.ProtoReflect.Descriptor instead.
 func (*RankSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RankSamplesResponse) GetClockOffset() int64 {
@@ -5506,7 +5676,7 @@ type SampleRanking struct {
 
 func (x *SampleRanking) Reset() {
 	*x = SampleRanking{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5518,7 +5688,7 @@ func (x *SampleRanking) String() string {
 func (*SampleRanking) ProtoMessage() {}
 
 func (x *SampleRanking) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5531,7 +5701,7 @@ func (x *SampleRanking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleRanking.ProtoReflect.Descriptor instead.
 func (*SampleRanking) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SampleRanking) GetSeries() []*RankedSeries {
@@ -5552,7 +5722,7 @@ type RankedSeries struct {
 
 func (x *RankedSeries) Reset() {
 	*x = RankedSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5564,7 +5734,7 @@ func (x *RankedSeries) String() string {
 func (*RankedSeries) ProtoMessage() {}
 
 func (x *RankedSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5577,7 +5747,7 @@ func (x *RankedSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankedSeries.ProtoReflect.Descriptor instead.
 func (*RankedSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RankedSeries) GetKey() *SampleKey {
@@ -5610,7 +5780,7 @@ type ReadSamplesRequest struct {
 
 func (x *ReadSamplesRequest) Reset() {
 	*x = ReadSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5622,7 +5792,7 @@ func (x *ReadSamplesRequest) String() string {
 func (*ReadSamplesRequest) ProtoMessage() {}
 
 func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5635,7 +5805,7 @@ func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesRequest.ProtoReflect.Descriptor instead.
 func (*ReadSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ReadSamplesRequest) GetLastTick() int64 {
@@ -5694,7 +5864,7 @@ type SampleSelection struct {
 
 func (x *SampleSelection) Reset() {
 	*x = SampleSelection{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5706,7 +5876,7 @@ func (x *SampleSelection) String() string {
 func (*SampleSelection) ProtoMessage() {}
 
 func (x *SampleSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5719,7 +5889,7 @@ func (x *SampleSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSelection.ProtoReflect.Descriptor instead.
 func (*SampleSelection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SampleSelection) GetField() string {
@@ -5755,7 +5925,7 @@ type ReadSamplesResponse struct {
 
 func (x *ReadSamplesResponse) Reset() {
 	*x = ReadSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5767,7 +5937,7 @@ func (x *ReadSamplesResponse) String() string {
 func (*ReadSamplesResponse) ProtoMessage() {}
 
 func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5780,7 +5950,7 @@ func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesResponse.ProtoReflect.Descriptor instead.
 func (*ReadSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReadSamplesResponse) GetSeconds() []float32 {
@@ -5808,7 +5978,7 @@ type SampleResult struct {
 
 func (x *SampleResult) Reset() {
 	*x = SampleResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5820,7 +5990,7 @@ func (x *SampleResult) String() string {
 func (*SampleResult) ProtoMessage() {}
 
 func (x *SampleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5833,7 +6003,7 @@ func (x *SampleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleResult.ProtoReflect.Descriptor instead.
 func (*SampleResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SampleResult) GetSeries() []*SampleSeries {
@@ -5863,7 +6033,7 @@ type SampleSeries struct {
 
 func (x *SampleSeries) Reset() {
 	*x = SampleSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5875,7 +6045,7 @@ func (x *SampleSeries) String() string {
 func (*SampleSeries) ProtoMessage() {}
 
 func (x *SampleSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5888,7 +6058,7 @@ func (x *SampleSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSeries.ProtoReflect.Descriptor instead.
 func (*SampleSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SampleSeries) GetKey() *SampleKey {
@@ -5924,7 +6094,7 @@ type SampleColumn struct {
 
 func (x *SampleColumn) Reset() {
 	*x = SampleColumn{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5936,7 +6106,7 @@ func (x *SampleColumn) String() string {
 func (*SampleColumn) ProtoMessage() {}
 
 func (x *SampleColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5949,7 +6119,7 @@ func (x *SampleColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleColumn.ProtoReflect.Descriptor instead.
 func (*SampleColumn) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SampleColumn) GetIndex() int32 {
@@ -5974,7 +6144,7 @@ type GetTopicRatesRequest struct {
 
 func (x *GetTopicRatesRequest) Reset() {
 	*x = GetTopicRatesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5986,7 +6156,7 @@ func (x *GetTopicRatesRequest) String() string {
 func (*GetTopicRatesRequest) ProtoMessage() {}
 
 func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5999,7 +6169,7 @@ func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{97}
 }
 
 // GetTopicRatesResponse lists the topics with recent traffic on a node. All lists have the same length.
@@ -6019,7 +6189,7 @@ type GetTopicRatesResponse struct {
 
 func (x *GetTopicRatesResponse) Reset() {
 	*x = GetTopicRatesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6031,7 +6201,7 @@ func (x *GetTopicRatesResponse) String() string {
 func (*GetTopicRatesResponse) ProtoMessage() {}
 
 func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6044,7 +6214,7 @@ func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetTopicRatesResponse) GetSeconds() float32 {
@@ -6101,7 +6271,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6113,7 +6283,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6126,7 +6296,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *HandOverRequest) GetShard() uint32 {
@@ -6154,7 +6324,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6166,7 +6336,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6179,7 +6349,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{97}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *HandOverResponse) GetTerm() uint64 {
@@ -6199,7 +6369,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6211,7 +6381,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6224,7 +6394,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{98}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetLoadRequest) GetWindowMs() int64 {
@@ -6249,7 +6419,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6261,7 +6431,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[99]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6274,7 +6444,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{99}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GetLoadResponse) GetNode() *v11.NodeLoad {
@@ -6317,7 +6487,7 @@ type GetMirrorStatusRequest struct {
 
 func (x *GetMirrorStatusRequest) Reset() {
 	*x = GetMirrorStatusRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6329,7 +6499,7 @@ func (x *GetMirrorStatusRequest) String() string {
 func (*GetMirrorStatusRequest) ProtoMessage() {}
 
 func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[100]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6342,7 +6512,7 @@ func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{100}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GetMirrorStatusRequest) GetRequest() *v11.GetMirrorRequest {
@@ -6369,7 +6539,7 @@ type GetMirrorStatusResponse struct {
 
 func (x *GetMirrorStatusResponse) Reset() {
 	*x = GetMirrorStatusResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6381,7 +6551,7 @@ func (x *GetMirrorStatusResponse) String() string {
 func (*GetMirrorStatusResponse) ProtoMessage() {}
 
 func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[101]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6394,7 +6564,7 @@ func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{101}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetMirrorStatusResponse) GetStatus() *v11.GetMirrorResponse {
@@ -6413,7 +6583,7 @@ type CopyMirrorSchemasRequest struct {
 
 func (x *CopyMirrorSchemasRequest) Reset() {
 	*x = CopyMirrorSchemasRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6425,7 +6595,7 @@ func (x *CopyMirrorSchemasRequest) String() string {
 func (*CopyMirrorSchemasRequest) ProtoMessage() {}
 
 func (x *CopyMirrorSchemasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[102]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6438,7 +6608,7 @@ func (x *CopyMirrorSchemasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyMirrorSchemasRequest.ProtoReflect.Descriptor instead.
 func (*CopyMirrorSchemasRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{102}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{105}
 }
 
 // CopyMirrorSchemasResponse confirms the copy.
@@ -6450,7 +6620,7 @@ type CopyMirrorSchemasResponse struct {
 
 func (x *CopyMirrorSchemasResponse) Reset() {
 	*x = CopyMirrorSchemasResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6632,7 @@ func (x *CopyMirrorSchemasResponse) String() string {
 func (*CopyMirrorSchemasResponse) ProtoMessage() {}
 
 func (x *CopyMirrorSchemasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[103]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6645,7 @@ func (x *CopyMirrorSchemasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyMirrorSchemasResponse.ProtoReflect.Descriptor instead.
 func (*CopyMirrorSchemasResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{103}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{106}
 }
 
 // GetMirrorErrorsRequest identifies a mirror.
@@ -6491,7 +6661,7 @@ type GetMirrorErrorsRequest struct {
 
 func (x *GetMirrorErrorsRequest) Reset() {
 	*x = GetMirrorErrorsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6503,7 +6673,7 @@ func (x *GetMirrorErrorsRequest) String() string {
 func (*GetMirrorErrorsRequest) ProtoMessage() {}
 
 func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[104]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6516,7 +6686,7 @@ func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{104}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *GetMirrorErrorsRequest) GetMirrorId() string {
@@ -6551,7 +6721,7 @@ type GetMirrorErrorsResponse struct {
 
 func (x *GetMirrorErrorsResponse) Reset() {
 	*x = GetMirrorErrorsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +6733,7 @@ func (x *GetMirrorErrorsResponse) String() string {
 func (*GetMirrorErrorsResponse) ProtoMessage() {}
 
 func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[105]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +6746,7 @@ func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{105}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *GetMirrorErrorsResponse) GetTopics() map[string]string {
@@ -6616,7 +6786,7 @@ type GetBalancePlanRequest struct {
 
 func (x *GetBalancePlanRequest) Reset() {
 	*x = GetBalancePlanRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[106]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +6798,7 @@ func (x *GetBalancePlanRequest) String() string {
 func (*GetBalancePlanRequest) ProtoMessage() {}
 
 func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[106]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +6811,7 @@ func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanRequest.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{106}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{109}
 }
 
 // GetBalancePlanResponse is the balancer's view of the cluster.
@@ -6654,7 +6824,7 @@ type GetBalancePlanResponse struct {
 
 func (x *GetBalancePlanResponse) Reset() {
 	*x = GetBalancePlanResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[107]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6666,7 +6836,7 @@ func (x *GetBalancePlanResponse) String() string {
 func (*GetBalancePlanResponse) ProtoMessage() {}
 
 func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[107]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6679,7 +6849,7 @@ func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanResponse.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{107}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *GetBalancePlanResponse) GetBalance() *v11.GetBalanceResponse {
@@ -6853,7 +7023,17 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"belowLocal\x128\n" +
 	"\x04ends\x18\x04 \x01(\v2$.streamhouse.node.v1.TransactionEndsR\x04ends\x12=\n" +
 	"\aaborted\x18\x05 \x03(\v2#.streamhouse.node.v1.AbortedOffsetsR\aaborted\x122\n" +
-	"\x15aborted_complete_from\x18\x06 \x01(\x03R\x13abortedCompleteFrom\"o\n" +
+	"\x15aborted_complete_from\x18\x06 \x01(\x03R\x13abortedCompleteFrom\"^\n" +
+	"\x11AwaitTailsRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x123\n" +
+	"\x05waits\x18\x02 \x03(\v2\x1d.streamhouse.node.v1.TailWaitR\x05waits\"c\n" +
+	"\bTailWait\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1c\n" +
+	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\x85\x01\n" +
+	"\x12AwaitTailsResponse\x121\n" +
+	"\x04wait\x18\x01 \x01(\v2\x1d.streamhouse.node.v1.TailWaitR\x04wait\x12<\n" +
+	"\afetched\x18\x02 \x01(\v2\".streamhouse.node.v1.FetchResponseR\afetched\"o\n" +
 	"\x11FindOffsetRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x04R\vpartitionId\x12!\n" +
@@ -7186,7 +7366,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xca)\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xad*\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -7197,7 +7377,9 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x05Flush\x12!.streamhouse.node.v1.FlushRequest\x1a\".streamhouse.node.v1.FlushResponse\x12l\n" +
 	"\x0fForgetProducers\x12+.streamhouse.node.v1.ForgetProducersRequest\x1a,.streamhouse.node.v1.ForgetProducersResponse\x12l\n" +
 	"\x0fFindTopicGroups\x12+.streamhouse.node.v1.FindTopicGroupsRequest\x1a,.streamhouse.node.v1.FindTopicGroupsResponse\x12N\n" +
-	"\x05Fetch\x12!.streamhouse.node.v1.FetchRequest\x1a\".streamhouse.node.v1.FetchResponse\x12]\n" +
+	"\x05Fetch\x12!.streamhouse.node.v1.FetchRequest\x1a\".streamhouse.node.v1.FetchResponse\x12a\n" +
+	"\n" +
+	"AwaitTails\x12&.streamhouse.node.v1.AwaitTailsRequest\x1a'.streamhouse.node.v1.AwaitTailsResponse(\x010\x01\x12]\n" +
 	"\n" +
 	"FindOffset\x12&.streamhouse.node.v1.FindOffsetRequest\x1a'.streamhouse.node.v1.FindOffsetResponse\x12f\n" +
 	"\rCommitOffsets\x12).streamhouse.node.v1.CommitOffsetsRequest\x1a*.streamhouse.node.v1.CommitOffsetsResponse\x12c\n" +
@@ -7256,7 +7438,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -7293,290 +7475,298 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*PartitionUsage)(nil),             // 32: streamhouse.node.v1.PartitionUsage
 	(*FetchRequest)(nil),               // 33: streamhouse.node.v1.FetchRequest
 	(*FetchResponse)(nil),              // 34: streamhouse.node.v1.FetchResponse
-	(*FindOffsetRequest)(nil),          // 35: streamhouse.node.v1.FindOffsetRequest
-	(*FindOffsetResponse)(nil),         // 36: streamhouse.node.v1.FindOffsetResponse
-	(*CommitOffsetsRequest)(nil),       // 37: streamhouse.node.v1.CommitOffsetsRequest
-	(*GroupOffset)(nil),                // 38: streamhouse.node.v1.GroupOffset
-	(*CommitOffsetsResponse)(nil),      // 39: streamhouse.node.v1.CommitOffsetsResponse
-	(*UndoGroupRequest)(nil),           // 40: streamhouse.node.v1.UndoGroupRequest
-	(*UndoGroupResponse)(nil),          // 41: streamhouse.node.v1.UndoGroupResponse
-	(*FetchOffsetsRequest)(nil),        // 42: streamhouse.node.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),       // 43: streamhouse.node.v1.FetchOffsetsResponse
-	(*RunGroupRequest)(nil),            // 44: streamhouse.node.v1.RunGroupRequest
-	(*RunGroupResponse)(nil),           // 45: streamhouse.node.v1.RunGroupResponse
-	(*GetGroupsRequest)(nil),           // 46: streamhouse.node.v1.GetGroupsRequest
-	(*GetGroupsResponse)(nil),          // 47: streamhouse.node.v1.GetGroupsResponse
-	(*GetMirroredGroupsRequest)(nil),   // 48: streamhouse.node.v1.GetMirroredGroupsRequest
-	(*GetMirroredGroupsResponse)(nil),  // 49: streamhouse.node.v1.GetMirroredGroupsResponse
-	(*MirroredGroup)(nil),              // 50: streamhouse.node.v1.MirroredGroup
-	(*ProbePartitionsRequest)(nil),     // 51: streamhouse.node.v1.ProbePartitionsRequest
-	(*PartitionProbe)(nil),             // 52: streamhouse.node.v1.PartitionProbe
-	(*ProbePartitionsResponse)(nil),    // 53: streamhouse.node.v1.ProbePartitionsResponse
-	(*PartitionProbeResult)(nil),       // 54: streamhouse.node.v1.PartitionProbeResult
-	(*GetGroupSummariesRequest)(nil),   // 55: streamhouse.node.v1.GetGroupSummariesRequest
-	(*GetGroupSummariesResponse)(nil),  // 56: streamhouse.node.v1.GetGroupSummariesResponse
-	(*GroupSummary)(nil),               // 57: streamhouse.node.v1.GroupSummary
-	(*TopicLag)(nil),                   // 58: streamhouse.node.v1.TopicLag
-	(*GetGroupReportRequest)(nil),      // 59: streamhouse.node.v1.GetGroupReportRequest
-	(*GetGroupReportResponse)(nil),     // 60: streamhouse.node.v1.GetGroupReportResponse
-	(*GroupPartitionReport)(nil),       // 61: streamhouse.node.v1.GroupPartitionReport
-	(*GroupRebalance)(nil),             // 62: streamhouse.node.v1.GroupRebalance
-	(*GetNodeReportRequest)(nil),       // 63: streamhouse.node.v1.GetNodeReportRequest
-	(*GetNodeReportResponse)(nil),      // 64: streamhouse.node.v1.GetNodeReportResponse
-	(*Group)(nil),                      // 65: streamhouse.node.v1.Group
-	(*GetReplicaRequest)(nil),          // 66: streamhouse.node.v1.GetReplicaRequest
-	(*GetReplicaResponse)(nil),         // 67: streamhouse.node.v1.GetReplicaResponse
-	(*GetReplicasRequest)(nil),         // 68: streamhouse.node.v1.GetReplicasRequest
-	(*GetReplicasResponse)(nil),        // 69: streamhouse.node.v1.GetReplicasResponse
-	(*GetEventsRequest)(nil),           // 70: streamhouse.node.v1.GetEventsRequest
-	(*GetEventsResponse)(nil),          // 71: streamhouse.node.v1.GetEventsResponse
-	(*Event)(nil),                      // 72: streamhouse.node.v1.Event
-	(*EventResource)(nil),              // 73: streamhouse.node.v1.EventResource
-	(*Election)(nil),                   // 74: streamhouse.node.v1.Election
-	(*DigestLogRequest)(nil),           // 75: streamhouse.node.v1.DigestLogRequest
-	(*DigestLogResponse)(nil),          // 76: streamhouse.node.v1.DigestLogResponse
-	(*Server)(nil),                     // 77: streamhouse.node.v1.Server
-	(*ChangeMembershipRequest)(nil),    // 78: streamhouse.node.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),   // 79: streamhouse.node.v1.ChangeMembershipResponse
-	(*TransferLeadershipRequest)(nil),  // 80: streamhouse.node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 81: streamhouse.node.v1.TransferLeadershipResponse
-	(*ForwardKafkaRequest)(nil),        // 82: streamhouse.node.v1.ForwardKafkaRequest
-	(*ForwardKafkaResponse)(nil),       // 83: streamhouse.node.v1.ForwardKafkaResponse
-	(*SampleKey)(nil),                  // 84: streamhouse.node.v1.SampleKey
-	(*RankSamplesRequest)(nil),         // 85: streamhouse.node.v1.RankSamplesRequest
-	(*RankSamplesResponse)(nil),        // 86: streamhouse.node.v1.RankSamplesResponse
-	(*SampleRanking)(nil),              // 87: streamhouse.node.v1.SampleRanking
-	(*RankedSeries)(nil),               // 88: streamhouse.node.v1.RankedSeries
-	(*ReadSamplesRequest)(nil),         // 89: streamhouse.node.v1.ReadSamplesRequest
-	(*SampleSelection)(nil),            // 90: streamhouse.node.v1.SampleSelection
-	(*ReadSamplesResponse)(nil),        // 91: streamhouse.node.v1.ReadSamplesResponse
-	(*SampleResult)(nil),               // 92: streamhouse.node.v1.SampleResult
-	(*SampleSeries)(nil),               // 93: streamhouse.node.v1.SampleSeries
-	(*SampleColumn)(nil),               // 94: streamhouse.node.v1.SampleColumn
-	(*GetTopicRatesRequest)(nil),       // 95: streamhouse.node.v1.GetTopicRatesRequest
-	(*GetTopicRatesResponse)(nil),      // 96: streamhouse.node.v1.GetTopicRatesResponse
-	(*HandOverRequest)(nil),            // 97: streamhouse.node.v1.HandOverRequest
-	(*HandOverResponse)(nil),           // 98: streamhouse.node.v1.HandOverResponse
-	(*GetLoadRequest)(nil),             // 99: streamhouse.node.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),            // 100: streamhouse.node.v1.GetLoadResponse
-	(*GetMirrorStatusRequest)(nil),     // 101: streamhouse.node.v1.GetMirrorStatusRequest
-	(*GetMirrorStatusResponse)(nil),    // 102: streamhouse.node.v1.GetMirrorStatusResponse
-	(*CopyMirrorSchemasRequest)(nil),   // 103: streamhouse.node.v1.CopyMirrorSchemasRequest
-	(*CopyMirrorSchemasResponse)(nil),  // 104: streamhouse.node.v1.CopyMirrorSchemasResponse
-	(*GetMirrorErrorsRequest)(nil),     // 105: streamhouse.node.v1.GetMirrorErrorsRequest
-	(*GetMirrorErrorsResponse)(nil),    // 106: streamhouse.node.v1.GetMirrorErrorsResponse
-	(*GetBalancePlanRequest)(nil),      // 107: streamhouse.node.v1.GetBalancePlanRequest
-	(*GetBalancePlanResponse)(nil),     // 108: streamhouse.node.v1.GetBalancePlanResponse
-	nil,                                // 109: streamhouse.node.v1.JoinRequest.ListenersEntry
-	nil,                                // 110: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	nil,                                // 111: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	nil,                                // 112: streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
-	(*v1.TransactionRef)(nil),          // 113: streamhouse.meta.v1.TransactionRef
-	(*v1.TransactionCommand)(nil),      // 114: streamhouse.meta.v1.TransactionCommand
-	(*v1.TransactionMarker)(nil),       // 115: streamhouse.meta.v1.TransactionMarker
-	(*v1.ShardTransactionalId)(nil),    // 116: streamhouse.meta.v1.ShardTransactionalId
-	(*v1.GroupUndoPlan)(nil),           // 117: streamhouse.meta.v1.GroupUndoPlan
-	(*v1.GroupChange)(nil),             // 118: streamhouse.meta.v1.GroupChange
-	(*v1.GroupCopy)(nil),               // 119: streamhouse.meta.v1.GroupCopy
-	(*v11.NodeReport)(nil),             // 120: streamhouse.v1.NodeReport
-	(*v11.NodeLoad)(nil),               // 121: streamhouse.v1.NodeLoad
-	(*v11.ShardLoad)(nil),              // 122: streamhouse.v1.ShardLoad
-	(*v11.GetMirrorRequest)(nil),       // 123: streamhouse.v1.GetMirrorRequest
-	(*v11.GetMirrorResponse)(nil),      // 124: streamhouse.v1.GetMirrorResponse
-	(*v11.MirrorSpec)(nil),             // 125: streamhouse.v1.MirrorSpec
-	(*v11.GetBalanceResponse)(nil),     // 126: streamhouse.v1.GetBalanceResponse
-	(*PrepareQueueRequest)(nil),        // 127: streamhouse.node.v1.PrepareQueueRequest
-	(*GetQueueMembersRequest)(nil),     // 128: streamhouse.node.v1.GetQueueMembersRequest
-	(*GetQueuePartitionsRequest)(nil),  // 129: streamhouse.node.v1.GetQueuePartitionsRequest
-	(*GetUnsettledRequest)(nil),        // 130: streamhouse.node.v1.GetUnsettledRequest
-	(*LockRecordsRequest)(nil),         // 131: streamhouse.node.v1.LockRecordsRequest
-	(*AwaitRecordsRequest)(nil),        // 132: streamhouse.node.v1.AwaitRecordsRequest
-	(*SettleRecordsRequest)(nil),       // 133: streamhouse.node.v1.SettleRecordsRequest
-	(*RefundRecordsRequest)(nil),       // 134: streamhouse.node.v1.RefundRecordsRequest
-	(*RequeueRecordsRequest)(nil),      // 135: streamhouse.node.v1.RequeueRecordsRequest
-	(*GetMemberRiskRequest)(nil),       // 136: streamhouse.node.v1.GetMemberRiskRequest
-	(*ListClientRowsRequest)(nil),      // 137: streamhouse.node.v1.ListClientRowsRequest
-	(*PrepareQueueResponse)(nil),       // 138: streamhouse.node.v1.PrepareQueueResponse
-	(*GetQueueMembersResponse)(nil),    // 139: streamhouse.node.v1.GetQueueMembersResponse
-	(*GetQueuePartitionsResponse)(nil), // 140: streamhouse.node.v1.GetQueuePartitionsResponse
-	(*GetUnsettledResponse)(nil),       // 141: streamhouse.node.v1.GetUnsettledResponse
-	(*LockRecordsResponse)(nil),        // 142: streamhouse.node.v1.LockRecordsResponse
-	(*AwaitRecordsResponse)(nil),       // 143: streamhouse.node.v1.AwaitRecordsResponse
-	(*SettleRecordsResponse)(nil),      // 144: streamhouse.node.v1.SettleRecordsResponse
-	(*RefundRecordsResponse)(nil),      // 145: streamhouse.node.v1.RefundRecordsResponse
-	(*RequeueRecordsResponse)(nil),     // 146: streamhouse.node.v1.RequeueRecordsResponse
-	(*GetMemberRiskResponse)(nil),      // 147: streamhouse.node.v1.GetMemberRiskResponse
-	(*ListClientRowsResponse)(nil),     // 148: streamhouse.node.v1.ListClientRowsResponse
+	(*AwaitTailsRequest)(nil),          // 35: streamhouse.node.v1.AwaitTailsRequest
+	(*TailWait)(nil),                   // 36: streamhouse.node.v1.TailWait
+	(*AwaitTailsResponse)(nil),         // 37: streamhouse.node.v1.AwaitTailsResponse
+	(*FindOffsetRequest)(nil),          // 38: streamhouse.node.v1.FindOffsetRequest
+	(*FindOffsetResponse)(nil),         // 39: streamhouse.node.v1.FindOffsetResponse
+	(*CommitOffsetsRequest)(nil),       // 40: streamhouse.node.v1.CommitOffsetsRequest
+	(*GroupOffset)(nil),                // 41: streamhouse.node.v1.GroupOffset
+	(*CommitOffsetsResponse)(nil),      // 42: streamhouse.node.v1.CommitOffsetsResponse
+	(*UndoGroupRequest)(nil),           // 43: streamhouse.node.v1.UndoGroupRequest
+	(*UndoGroupResponse)(nil),          // 44: streamhouse.node.v1.UndoGroupResponse
+	(*FetchOffsetsRequest)(nil),        // 45: streamhouse.node.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),       // 46: streamhouse.node.v1.FetchOffsetsResponse
+	(*RunGroupRequest)(nil),            // 47: streamhouse.node.v1.RunGroupRequest
+	(*RunGroupResponse)(nil),           // 48: streamhouse.node.v1.RunGroupResponse
+	(*GetGroupsRequest)(nil),           // 49: streamhouse.node.v1.GetGroupsRequest
+	(*GetGroupsResponse)(nil),          // 50: streamhouse.node.v1.GetGroupsResponse
+	(*GetMirroredGroupsRequest)(nil),   // 51: streamhouse.node.v1.GetMirroredGroupsRequest
+	(*GetMirroredGroupsResponse)(nil),  // 52: streamhouse.node.v1.GetMirroredGroupsResponse
+	(*MirroredGroup)(nil),              // 53: streamhouse.node.v1.MirroredGroup
+	(*ProbePartitionsRequest)(nil),     // 54: streamhouse.node.v1.ProbePartitionsRequest
+	(*PartitionProbe)(nil),             // 55: streamhouse.node.v1.PartitionProbe
+	(*ProbePartitionsResponse)(nil),    // 56: streamhouse.node.v1.ProbePartitionsResponse
+	(*PartitionProbeResult)(nil),       // 57: streamhouse.node.v1.PartitionProbeResult
+	(*GetGroupSummariesRequest)(nil),   // 58: streamhouse.node.v1.GetGroupSummariesRequest
+	(*GetGroupSummariesResponse)(nil),  // 59: streamhouse.node.v1.GetGroupSummariesResponse
+	(*GroupSummary)(nil),               // 60: streamhouse.node.v1.GroupSummary
+	(*TopicLag)(nil),                   // 61: streamhouse.node.v1.TopicLag
+	(*GetGroupReportRequest)(nil),      // 62: streamhouse.node.v1.GetGroupReportRequest
+	(*GetGroupReportResponse)(nil),     // 63: streamhouse.node.v1.GetGroupReportResponse
+	(*GroupPartitionReport)(nil),       // 64: streamhouse.node.v1.GroupPartitionReport
+	(*GroupRebalance)(nil),             // 65: streamhouse.node.v1.GroupRebalance
+	(*GetNodeReportRequest)(nil),       // 66: streamhouse.node.v1.GetNodeReportRequest
+	(*GetNodeReportResponse)(nil),      // 67: streamhouse.node.v1.GetNodeReportResponse
+	(*Group)(nil),                      // 68: streamhouse.node.v1.Group
+	(*GetReplicaRequest)(nil),          // 69: streamhouse.node.v1.GetReplicaRequest
+	(*GetReplicaResponse)(nil),         // 70: streamhouse.node.v1.GetReplicaResponse
+	(*GetReplicasRequest)(nil),         // 71: streamhouse.node.v1.GetReplicasRequest
+	(*GetReplicasResponse)(nil),        // 72: streamhouse.node.v1.GetReplicasResponse
+	(*GetEventsRequest)(nil),           // 73: streamhouse.node.v1.GetEventsRequest
+	(*GetEventsResponse)(nil),          // 74: streamhouse.node.v1.GetEventsResponse
+	(*Event)(nil),                      // 75: streamhouse.node.v1.Event
+	(*EventResource)(nil),              // 76: streamhouse.node.v1.EventResource
+	(*Election)(nil),                   // 77: streamhouse.node.v1.Election
+	(*DigestLogRequest)(nil),           // 78: streamhouse.node.v1.DigestLogRequest
+	(*DigestLogResponse)(nil),          // 79: streamhouse.node.v1.DigestLogResponse
+	(*Server)(nil),                     // 80: streamhouse.node.v1.Server
+	(*ChangeMembershipRequest)(nil),    // 81: streamhouse.node.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 82: streamhouse.node.v1.ChangeMembershipResponse
+	(*TransferLeadershipRequest)(nil),  // 83: streamhouse.node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 84: streamhouse.node.v1.TransferLeadershipResponse
+	(*ForwardKafkaRequest)(nil),        // 85: streamhouse.node.v1.ForwardKafkaRequest
+	(*ForwardKafkaResponse)(nil),       // 86: streamhouse.node.v1.ForwardKafkaResponse
+	(*SampleKey)(nil),                  // 87: streamhouse.node.v1.SampleKey
+	(*RankSamplesRequest)(nil),         // 88: streamhouse.node.v1.RankSamplesRequest
+	(*RankSamplesResponse)(nil),        // 89: streamhouse.node.v1.RankSamplesResponse
+	(*SampleRanking)(nil),              // 90: streamhouse.node.v1.SampleRanking
+	(*RankedSeries)(nil),               // 91: streamhouse.node.v1.RankedSeries
+	(*ReadSamplesRequest)(nil),         // 92: streamhouse.node.v1.ReadSamplesRequest
+	(*SampleSelection)(nil),            // 93: streamhouse.node.v1.SampleSelection
+	(*ReadSamplesResponse)(nil),        // 94: streamhouse.node.v1.ReadSamplesResponse
+	(*SampleResult)(nil),               // 95: streamhouse.node.v1.SampleResult
+	(*SampleSeries)(nil),               // 96: streamhouse.node.v1.SampleSeries
+	(*SampleColumn)(nil),               // 97: streamhouse.node.v1.SampleColumn
+	(*GetTopicRatesRequest)(nil),       // 98: streamhouse.node.v1.GetTopicRatesRequest
+	(*GetTopicRatesResponse)(nil),      // 99: streamhouse.node.v1.GetTopicRatesResponse
+	(*HandOverRequest)(nil),            // 100: streamhouse.node.v1.HandOverRequest
+	(*HandOverResponse)(nil),           // 101: streamhouse.node.v1.HandOverResponse
+	(*GetLoadRequest)(nil),             // 102: streamhouse.node.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),            // 103: streamhouse.node.v1.GetLoadResponse
+	(*GetMirrorStatusRequest)(nil),     // 104: streamhouse.node.v1.GetMirrorStatusRequest
+	(*GetMirrorStatusResponse)(nil),    // 105: streamhouse.node.v1.GetMirrorStatusResponse
+	(*CopyMirrorSchemasRequest)(nil),   // 106: streamhouse.node.v1.CopyMirrorSchemasRequest
+	(*CopyMirrorSchemasResponse)(nil),  // 107: streamhouse.node.v1.CopyMirrorSchemasResponse
+	(*GetMirrorErrorsRequest)(nil),     // 108: streamhouse.node.v1.GetMirrorErrorsRequest
+	(*GetMirrorErrorsResponse)(nil),    // 109: streamhouse.node.v1.GetMirrorErrorsResponse
+	(*GetBalancePlanRequest)(nil),      // 110: streamhouse.node.v1.GetBalancePlanRequest
+	(*GetBalancePlanResponse)(nil),     // 111: streamhouse.node.v1.GetBalancePlanResponse
+	nil,                                // 112: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 113: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	nil,                                // 114: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	nil,                                // 115: streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	(*v1.TransactionRef)(nil),          // 116: streamhouse.meta.v1.TransactionRef
+	(*v1.TransactionCommand)(nil),      // 117: streamhouse.meta.v1.TransactionCommand
+	(*v1.TransactionMarker)(nil),       // 118: streamhouse.meta.v1.TransactionMarker
+	(*v1.ShardTransactionalId)(nil),    // 119: streamhouse.meta.v1.ShardTransactionalId
+	(*v1.GroupUndoPlan)(nil),           // 120: streamhouse.meta.v1.GroupUndoPlan
+	(*v1.GroupChange)(nil),             // 121: streamhouse.meta.v1.GroupChange
+	(*v1.GroupCopy)(nil),               // 122: streamhouse.meta.v1.GroupCopy
+	(*v11.NodeReport)(nil),             // 123: streamhouse.v1.NodeReport
+	(*v11.NodeLoad)(nil),               // 124: streamhouse.v1.NodeLoad
+	(*v11.ShardLoad)(nil),              // 125: streamhouse.v1.ShardLoad
+	(*v11.GetMirrorRequest)(nil),       // 126: streamhouse.v1.GetMirrorRequest
+	(*v11.GetMirrorResponse)(nil),      // 127: streamhouse.v1.GetMirrorResponse
+	(*v11.MirrorSpec)(nil),             // 128: streamhouse.v1.MirrorSpec
+	(*v11.GetBalanceResponse)(nil),     // 129: streamhouse.v1.GetBalanceResponse
+	(*PrepareQueueRequest)(nil),        // 130: streamhouse.node.v1.PrepareQueueRequest
+	(*GetQueueMembersRequest)(nil),     // 131: streamhouse.node.v1.GetQueueMembersRequest
+	(*GetQueuePartitionsRequest)(nil),  // 132: streamhouse.node.v1.GetQueuePartitionsRequest
+	(*GetUnsettledRequest)(nil),        // 133: streamhouse.node.v1.GetUnsettledRequest
+	(*LockRecordsRequest)(nil),         // 134: streamhouse.node.v1.LockRecordsRequest
+	(*AwaitRecordsRequest)(nil),        // 135: streamhouse.node.v1.AwaitRecordsRequest
+	(*SettleRecordsRequest)(nil),       // 136: streamhouse.node.v1.SettleRecordsRequest
+	(*RefundRecordsRequest)(nil),       // 137: streamhouse.node.v1.RefundRecordsRequest
+	(*RequeueRecordsRequest)(nil),      // 138: streamhouse.node.v1.RequeueRecordsRequest
+	(*GetMemberRiskRequest)(nil),       // 139: streamhouse.node.v1.GetMemberRiskRequest
+	(*ListClientRowsRequest)(nil),      // 140: streamhouse.node.v1.ListClientRowsRequest
+	(*PrepareQueueResponse)(nil),       // 141: streamhouse.node.v1.PrepareQueueResponse
+	(*GetQueueMembersResponse)(nil),    // 142: streamhouse.node.v1.GetQueueMembersResponse
+	(*GetQueuePartitionsResponse)(nil), // 143: streamhouse.node.v1.GetQueuePartitionsResponse
+	(*GetUnsettledResponse)(nil),       // 144: streamhouse.node.v1.GetUnsettledResponse
+	(*LockRecordsResponse)(nil),        // 145: streamhouse.node.v1.LockRecordsResponse
+	(*AwaitRecordsResponse)(nil),       // 146: streamhouse.node.v1.AwaitRecordsResponse
+	(*SettleRecordsResponse)(nil),      // 147: streamhouse.node.v1.SettleRecordsResponse
+	(*RefundRecordsResponse)(nil),      // 148: streamhouse.node.v1.RefundRecordsResponse
+	(*RequeueRecordsResponse)(nil),     // 149: streamhouse.node.v1.RequeueRecordsResponse
+	(*GetMemberRiskResponse)(nil),      // 150: streamhouse.node.v1.GetMemberRiskResponse
+	(*ListClientRowsResponse)(nil),     // 151: streamhouse.node.v1.ListClientRowsResponse
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	109, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	112, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,   // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
-	113, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	114, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
+	116, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	117, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
 	8,   // 4: streamhouse.node.v1.RunTransactionRequest.writes:type_name -> streamhouse.node.v1.PartitionBatch
-	113, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	115, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
-	116, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	116, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	118, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
+	119, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
 	17,  // 8: streamhouse.node.v1.GetTransactionsResponse.parts:type_name -> streamhouse.node.v1.OpenPart
-	113, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	116, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
 	19,  // 10: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	22,  // 11: streamhouse.node.v1.GetHighWatermarkResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	32,  // 12: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
 	22,  // 13: streamhouse.node.v1.PartitionUsage.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	22,  // 14: streamhouse.node.v1.FetchResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	23,  // 15: streamhouse.node.v1.FetchResponse.aborted:type_name -> streamhouse.node.v1.AbortedOffsets
-	22,  // 16: streamhouse.node.v1.FindOffsetResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
-	38,  // 17: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	38,  // 18: streamhouse.node.v1.CommitOffsetsResponse.previous:type_name -> streamhouse.node.v1.GroupOffset
-	117, // 19: streamhouse.node.v1.UndoGroupResponse.plan:type_name -> streamhouse.meta.v1.GroupUndoPlan
-	38,  // 20: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	118, // 21: streamhouse.node.v1.GetGroupsResponse.latest_change:type_name -> streamhouse.meta.v1.GroupChange
-	50,  // 22: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
-	119, // 23: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
-	52,  // 24: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
-	54,  // 25: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
-	57,  // 26: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
-	58,  // 27: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
-	61,  // 28: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
-	62,  // 29: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	120, // 30: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
-	65,  // 31: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	77,  // 32: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	110, // 33: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	72,  // 34: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
-	74,  // 35: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
-	73,  // 36: streamhouse.node.v1.Event.resources:type_name -> streamhouse.node.v1.EventResource
-	65,  // 37: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	65,  // 38: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,   // 39: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	65,  // 40: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	87,  // 41: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
-	88,  // 42: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
-	84,  // 43: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	90,  // 44: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
-	84,  // 45: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
-	92,  // 46: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
-	93,  // 47: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
-	84,  // 48: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	94,  // 49: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	121, // 50: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
-	122, // 51: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
-	123, // 52: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
-	124, // 53: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
-	125, // 54: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
-	111, // 55: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	112, // 56: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
-	126, // 57: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
-	67,  // 58: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,   // 59: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,   // 60: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,   // 61: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,   // 62: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	20,  // 63: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	30,  // 64: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	24,  // 65: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
-	26,  // 66: streamhouse.node.v1.NodeService.ForgetProducers:input_type -> streamhouse.node.v1.ForgetProducersRequest
-	28,  // 67: streamhouse.node.v1.NodeService.FindTopicGroups:input_type -> streamhouse.node.v1.FindTopicGroupsRequest
-	33,  // 68: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	35,  // 69: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	37,  // 70: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	42,  // 71: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	44,  // 72: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	46,  // 73: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	48,  // 74: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
-	40,  // 75: streamhouse.node.v1.NodeService.UndoGroup:input_type -> streamhouse.node.v1.UndoGroupRequest
-	51,  // 76: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	55,  // 77: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	59,  // 78: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	82,  // 79: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	127, // 80: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
-	128, // 81: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
-	129, // 82: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
-	130, // 83: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
-	9,   // 84: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
-	11,  // 85: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
-	13,  // 86: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
-	15,  // 87: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
-	97,  // 88: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
-	99,  // 89: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
-	107, // 90: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
-	101, // 91: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
-	105, // 92: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
-	103, // 93: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
-	131, // 94: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
-	132, // 95: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
-	133, // 96: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
-	134, // 97: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
-	135, // 98: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
-	136, // 99: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
-	63,  // 100: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	66,  // 101: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	68,  // 102: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	70,  // 103: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	137, // 104: streamhouse.node.v1.NodeService.ListClientRows:input_type -> streamhouse.node.v1.ListClientRowsRequest
-	75,  // 105: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	78,  // 106: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	80,  // 107: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	85,  // 108: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	89,  // 109: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	95,  // 110: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,   // 111: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,   // 112: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,   // 113: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	18,  // 114: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	21,  // 115: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	31,  // 116: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	25,  // 117: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
-	27,  // 118: streamhouse.node.v1.NodeService.ForgetProducers:output_type -> streamhouse.node.v1.ForgetProducersResponse
-	29,  // 119: streamhouse.node.v1.NodeService.FindTopicGroups:output_type -> streamhouse.node.v1.FindTopicGroupsResponse
-	34,  // 120: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	36,  // 121: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	39,  // 122: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	43,  // 123: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	45,  // 124: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	47,  // 125: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	49,  // 126: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
-	41,  // 127: streamhouse.node.v1.NodeService.UndoGroup:output_type -> streamhouse.node.v1.UndoGroupResponse
-	53,  // 128: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	56,  // 129: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	60,  // 130: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	83,  // 131: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	138, // 132: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
-	139, // 133: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
-	140, // 134: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
-	141, // 135: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
-	10,  // 136: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
-	12,  // 137: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
-	14,  // 138: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
-	16,  // 139: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
-	98,  // 140: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
-	100, // 141: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
-	108, // 142: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
-	102, // 143: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
-	106, // 144: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
-	104, // 145: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
-	142, // 146: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
-	143, // 147: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
-	144, // 148: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
-	145, // 149: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
-	146, // 150: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
-	147, // 151: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
-	64,  // 152: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	67,  // 153: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	69,  // 154: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	71,  // 155: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	148, // 156: streamhouse.node.v1.NodeService.ListClientRows:output_type -> streamhouse.node.v1.ListClientRowsResponse
-	76,  // 157: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	79,  // 158: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	81,  // 159: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	86,  // 160: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	91,  // 161: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	96,  // 162: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	111, // [111:163] is the sub-list for method output_type
-	59,  // [59:111] is the sub-list for method input_type
-	59,  // [59:59] is the sub-list for extension type_name
-	59,  // [59:59] is the sub-list for extension extendee
-	0,   // [0:59] is the sub-list for field type_name
+	36,  // 16: streamhouse.node.v1.AwaitTailsRequest.waits:type_name -> streamhouse.node.v1.TailWait
+	36,  // 17: streamhouse.node.v1.AwaitTailsResponse.wait:type_name -> streamhouse.node.v1.TailWait
+	34,  // 18: streamhouse.node.v1.AwaitTailsResponse.fetched:type_name -> streamhouse.node.v1.FetchResponse
+	22,  // 19: streamhouse.node.v1.FindOffsetResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
+	41,  // 20: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
+	41,  // 21: streamhouse.node.v1.CommitOffsetsResponse.previous:type_name -> streamhouse.node.v1.GroupOffset
+	120, // 22: streamhouse.node.v1.UndoGroupResponse.plan:type_name -> streamhouse.meta.v1.GroupUndoPlan
+	41,  // 23: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
+	121, // 24: streamhouse.node.v1.GetGroupsResponse.latest_change:type_name -> streamhouse.meta.v1.GroupChange
+	53,  // 25: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
+	122, // 26: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	55,  // 27: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
+	57,  // 28: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
+	60,  // 29: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
+	61,  // 30: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
+	64,  // 31: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
+	65,  // 32: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
+	123, // 33: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	68,  // 34: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
+	80,  // 35: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	113, // 36: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	75,  // 37: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
+	77,  // 38: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
+	76,  // 39: streamhouse.node.v1.Event.resources:type_name -> streamhouse.node.v1.EventResource
+	68,  // 40: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	68,  // 41: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,   // 42: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	68,  // 43: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	90,  // 44: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
+	91,  // 45: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
+	87,  // 46: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	93,  // 47: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
+	87,  // 48: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
+	95,  // 49: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
+	96,  // 50: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
+	87,  // 51: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	97,  // 52: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
+	124, // 53: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
+	125, // 54: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
+	126, // 55: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
+	127, // 56: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
+	128, // 57: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
+	114, // 58: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	115, // 59: streamhouse.node.v1.GetMirrorErrorsResponse.awaits_confirmation:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.AwaitsConfirmationEntry
+	129, // 60: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
+	70,  // 61: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,   // 62: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,   // 63: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,   // 64: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,   // 65: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	20,  // 66: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	30,  // 67: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	24,  // 68: streamhouse.node.v1.NodeService.Flush:input_type -> streamhouse.node.v1.FlushRequest
+	26,  // 69: streamhouse.node.v1.NodeService.ForgetProducers:input_type -> streamhouse.node.v1.ForgetProducersRequest
+	28,  // 70: streamhouse.node.v1.NodeService.FindTopicGroups:input_type -> streamhouse.node.v1.FindTopicGroupsRequest
+	33,  // 71: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	35,  // 72: streamhouse.node.v1.NodeService.AwaitTails:input_type -> streamhouse.node.v1.AwaitTailsRequest
+	38,  // 73: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	40,  // 74: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	45,  // 75: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	47,  // 76: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	49,  // 77: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	51,  // 78: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
+	43,  // 79: streamhouse.node.v1.NodeService.UndoGroup:input_type -> streamhouse.node.v1.UndoGroupRequest
+	54,  // 80: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	58,  // 81: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	62,  // 82: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	85,  // 83: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	130, // 84: streamhouse.node.v1.NodeService.PrepareQueue:input_type -> streamhouse.node.v1.PrepareQueueRequest
+	131, // 85: streamhouse.node.v1.NodeService.GetQueueMembers:input_type -> streamhouse.node.v1.GetQueueMembersRequest
+	132, // 86: streamhouse.node.v1.NodeService.GetQueuePartitions:input_type -> streamhouse.node.v1.GetQueuePartitionsRequest
+	133, // 87: streamhouse.node.v1.NodeService.GetUnsettled:input_type -> streamhouse.node.v1.GetUnsettledRequest
+	9,   // 88: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
+	11,  // 89: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
+	13,  // 90: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
+	15,  // 91: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
+	100, // 92: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
+	102, // 93: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
+	110, // 94: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
+	104, // 95: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
+	108, // 96: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
+	106, // 97: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
+	134, // 98: streamhouse.node.v1.NodeService.LockRecords:input_type -> streamhouse.node.v1.LockRecordsRequest
+	135, // 99: streamhouse.node.v1.NodeService.AwaitRecords:input_type -> streamhouse.node.v1.AwaitRecordsRequest
+	136, // 100: streamhouse.node.v1.NodeService.SettleRecords:input_type -> streamhouse.node.v1.SettleRecordsRequest
+	137, // 101: streamhouse.node.v1.NodeService.RefundRecords:input_type -> streamhouse.node.v1.RefundRecordsRequest
+	138, // 102: streamhouse.node.v1.NodeService.RequeueRecords:input_type -> streamhouse.node.v1.RequeueRecordsRequest
+	139, // 103: streamhouse.node.v1.NodeService.GetMemberRisk:input_type -> streamhouse.node.v1.GetMemberRiskRequest
+	66,  // 104: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	69,  // 105: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	71,  // 106: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	73,  // 107: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	140, // 108: streamhouse.node.v1.NodeService.ListClientRows:input_type -> streamhouse.node.v1.ListClientRowsRequest
+	78,  // 109: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	81,  // 110: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	83,  // 111: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	88,  // 112: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	92,  // 113: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	98,  // 114: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,   // 115: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,   // 116: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,   // 117: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	18,  // 118: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	21,  // 119: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	31,  // 120: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	25,  // 121: streamhouse.node.v1.NodeService.Flush:output_type -> streamhouse.node.v1.FlushResponse
+	27,  // 122: streamhouse.node.v1.NodeService.ForgetProducers:output_type -> streamhouse.node.v1.ForgetProducersResponse
+	29,  // 123: streamhouse.node.v1.NodeService.FindTopicGroups:output_type -> streamhouse.node.v1.FindTopicGroupsResponse
+	34,  // 124: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	37,  // 125: streamhouse.node.v1.NodeService.AwaitTails:output_type -> streamhouse.node.v1.AwaitTailsResponse
+	39,  // 126: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	42,  // 127: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	46,  // 128: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	48,  // 129: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	50,  // 130: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	52,  // 131: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
+	44,  // 132: streamhouse.node.v1.NodeService.UndoGroup:output_type -> streamhouse.node.v1.UndoGroupResponse
+	56,  // 133: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	59,  // 134: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	63,  // 135: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	86,  // 136: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	141, // 137: streamhouse.node.v1.NodeService.PrepareQueue:output_type -> streamhouse.node.v1.PrepareQueueResponse
+	142, // 138: streamhouse.node.v1.NodeService.GetQueueMembers:output_type -> streamhouse.node.v1.GetQueueMembersResponse
+	143, // 139: streamhouse.node.v1.NodeService.GetQueuePartitions:output_type -> streamhouse.node.v1.GetQueuePartitionsResponse
+	144, // 140: streamhouse.node.v1.NodeService.GetUnsettled:output_type -> streamhouse.node.v1.GetUnsettledResponse
+	10,  // 141: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12,  // 142: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14,  // 143: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	16,  // 144: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
+	101, // 145: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
+	103, // 146: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
+	111, // 147: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
+	105, // 148: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
+	109, // 149: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
+	107, // 150: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
+	145, // 151: streamhouse.node.v1.NodeService.LockRecords:output_type -> streamhouse.node.v1.LockRecordsResponse
+	146, // 152: streamhouse.node.v1.NodeService.AwaitRecords:output_type -> streamhouse.node.v1.AwaitRecordsResponse
+	147, // 153: streamhouse.node.v1.NodeService.SettleRecords:output_type -> streamhouse.node.v1.SettleRecordsResponse
+	148, // 154: streamhouse.node.v1.NodeService.RefundRecords:output_type -> streamhouse.node.v1.RefundRecordsResponse
+	149, // 155: streamhouse.node.v1.NodeService.RequeueRecords:output_type -> streamhouse.node.v1.RequeueRecordsResponse
+	150, // 156: streamhouse.node.v1.NodeService.GetMemberRisk:output_type -> streamhouse.node.v1.GetMemberRiskResponse
+	67,  // 157: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	70,  // 158: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	72,  // 159: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	74,  // 160: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	151, // 161: streamhouse.node.v1.NodeService.ListClientRows:output_type -> streamhouse.node.v1.ListClientRowsResponse
+	79,  // 162: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	82,  // 163: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	84,  // 164: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	89,  // 165: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	94,  // 166: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	99,  // 167: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	115, // [115:168] is the sub-list for method output_type
+	62,  // [62:115] is the sub-list for method input_type
+	62,  // [62:62] is the sub-list for extension type_name
+	62,  // [62:62] is the sub-list for extension extendee
+	0,   // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -7588,14 +7778,14 @@ func file_streamhouse_node_v1_node_proto_init() {
 	file_streamhouse_node_v1_queue_admin_proto_init()
 	file_streamhouse_node_v1_queue_delivery_proto_init()
 	file_streamhouse_node_v1_node_proto_msgTypes[7].OneofWrappers = []any{}
-	file_streamhouse_node_v1_node_proto_msgTypes[60].OneofWrappers = []any{}
+	file_streamhouse_node_v1_node_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   112,
+			NumMessages:   115,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,6 +32,7 @@ const (
 	NodeService_ForgetProducers_FullMethodName    = "/streamhouse.node.v1.NodeService/ForgetProducers"
 	NodeService_FindTopicGroups_FullMethodName    = "/streamhouse.node.v1.NodeService/FindTopicGroups"
 	NodeService_Fetch_FullMethodName              = "/streamhouse.node.v1.NodeService/Fetch"
+	NodeService_AwaitTails_FullMethodName         = "/streamhouse.node.v1.NodeService/AwaitTails"
 	NodeService_FindOffset_FullMethodName         = "/streamhouse.node.v1.NodeService/FindOffset"
 	NodeService_CommitOffsets_FullMethodName      = "/streamhouse.node.v1.NodeService/CommitOffsets"
 	NodeService_FetchOffsets_FullMethodName       = "/streamhouse.node.v1.NodeService/FetchOffsets"
@@ -103,6 +104,9 @@ type NodeServiceClient interface {
 	FindTopicGroups(ctx context.Context, in *FindTopicGroupsRequest, opts ...grpc.CallOption) (*FindTopicGroupsResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
+	// AwaitTails waits for new records in many partitions of a shard. The stream ends unless the node is the shard's
+	// leader. Older nodes do not implement it.
+	AwaitTails(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AwaitTailsRequest, AwaitTailsResponse], error)
 	// FindOffset looks up a timestamp among the replica's records that are not in the object store yet.
 	FindOffset(ctx context.Context, in *FindOffsetRequest, opts ...grpc.CallOption) (*FindOffsetResponse, error)
 	// CommitOffsets stores offsets of a consumer group. It must be sent to the group's coordinator.
@@ -310,6 +314,19 @@ func (c *nodeServiceClient) Fetch(ctx context.Context, in *FetchRequest, opts ..
 	}
 	return out, nil
 }
+
+func (c *nodeServiceClient) AwaitTails(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AwaitTailsRequest, AwaitTailsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &NodeService_ServiceDesc.Streams[0], NodeService_AwaitTails_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AwaitTailsRequest, AwaitTailsResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_AwaitTailsClient = grpc.BidiStreamingClient[AwaitTailsRequest, AwaitTailsResponse]
 
 func (c *nodeServiceClient) FindOffset(ctx context.Context, in *FindOffsetRequest, opts ...grpc.CallOption) (*FindOffsetResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -758,6 +775,9 @@ type NodeServiceServer interface {
 	FindTopicGroups(context.Context, *FindTopicGroupsRequest) (*FindTopicGroupsResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
+	// AwaitTails waits for new records in many partitions of a shard. The stream ends unless the node is the shard's
+	// leader. Older nodes do not implement it.
+	AwaitTails(grpc.BidiStreamingServer[AwaitTailsRequest, AwaitTailsResponse]) error
 	// FindOffset looks up a timestamp among the replica's records that are not in the object store yet.
 	FindOffset(context.Context, *FindOffsetRequest) (*FindOffsetResponse, error)
 	// CommitOffsets stores offsets of a consumer group. It must be sent to the group's coordinator.
@@ -895,6 +915,9 @@ func (UnimplementedNodeServiceServer) FindTopicGroups(context.Context, *FindTopi
 }
 func (UnimplementedNodeServiceServer) Fetch(context.Context, *FetchRequest) (*FetchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Fetch not implemented")
+}
+func (UnimplementedNodeServiceServer) AwaitTails(grpc.BidiStreamingServer[AwaitTailsRequest, AwaitTailsResponse]) error {
+	return status.Error(codes.Unimplemented, "method AwaitTails not implemented")
 }
 func (UnimplementedNodeServiceServer) FindOffset(context.Context, *FindOffsetRequest) (*FindOffsetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FindOffset not implemented")
@@ -1222,6 +1245,13 @@ func _NodeService_Fetch_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _NodeService_AwaitTails_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NodeServiceServer).AwaitTails(&grpc.GenericServerStream[AwaitTailsRequest, AwaitTailsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_AwaitTailsServer = grpc.BidiStreamingServer[AwaitTailsRequest, AwaitTailsResponse]
 
 func _NodeService_FindOffset_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FindOffsetRequest)
@@ -2195,6 +2225,13 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _NodeService_GetTopicRates_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "AwaitTails",
+			Handler:       _NodeService_AwaitTails_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "streamhouse/node/v1/node.proto",
 }

@@ -1,0 +1,152 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+const (
+	// While a client does not read, a worker with records checks every turnCheckInterval whether the node needs their
+	// memory. It drops them if so, and in any case after maxTurnWait.
+	turnCheckInterval = 100 * time.Millisecond
+	maxTurnWait       = 10 * time.Second
+)
+
+// errNotSent means that a worker has dropped the result of its read, so that the cursor must read again.
+var errNotSent = errors.New("the records were not sent")
+
+// work runs jobs for as long as there are any, which saves a goroutine for each read.
+func (s *stream) work(j *job) {
+	for j != nil {
+		var atEnd bool
+		var err error
+		if j.failure == nil {
+			atEnd, err = s.read(j.ctx, j)
+		} else if err = s.inTurn(j.ctx, func() error { return s.client.SendError(&j.Cursor, j.failure) }); err != nil && j.ctx.Err() == nil {
+			s.end(err)
+		}
+		j = s.finish(j, atEnd, err)
+	}
+}
+
+// finish moves a cursor to its next state, and returns the worker's next job or nil.
+func (s *stream) finish(j *job, atEnd bool, err error) *job {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	j.from.workers--
+	j.from.reservedBytes -= int64(j.maxBytes)
+	s.reservedBytes -= int64(j.maxBytes)
+	if c := j.streamCursor; c.state != closed {
+		s.detachLocked(c)
+		switch {
+		case c.failure != nil:
+			s.closeLocked(c)
+		case errors.Is(err, errNotSent):
+			s.queueLocked(c, c.ticket)
+		case err != nil:
+			if j.outage == nil && j.from.key >= 0 && reason.Of(err).Reason == reason.NoLeader {
+				j.from.outage, j.from.outageTicket = err, s.lastTicket
+			}
+			s.failLocked(c, err)
+		case atEnd:
+			s.parkLocked(c)
+		default:
+			s.scheduleLocked(c)
+		}
+	}
+	next := s.nextJobLocked()
+	s.dispatchLocked()
+	return next
+}
+
+// read reads once at a cursor and sends the result. It reports whether the cursor has reached the end of its partition.
+func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
+	if err := s.rd.auth.Wait(ctx, s.rd.auth.Delay(ctx)); err != nil {
+		return false, err
+	}
+	if j.position == nil {
+		j.position, err = s.rd.newCursor(ctx, Read{
+			Topic: j.Topic, Partition: j.Partition, PartitionID: j.PartitionID, Offset: j.Offset, Group: s.Group, Isolation: s.Isolation,
+		})
+	} else {
+		err = j.position.refresh(ctx)
+	}
+	if err != nil {
+		return false, err
+	}
+	at := j.position
+	if j.outage != nil && at.offset >= s.Isolation.End(s.rd.knownEnds(at.ref.Partition)) {
+		return false, j.outage
+	}
+	ctx, response := s.Responses.WithResponse(ctx)
+	defer response.End()
+	f, err := s.rd.readVisible(ctx, at.ref, readQuery{offset: at.offset, maxBytes: j.maxBytes, isolation: s.Isolation}, at.end)
+	if err != nil {
+		return false, err
+	}
+	end := f.HighWatermark
+	if len(f.Batches) == 0 && f.Offset == at.offset && j.reported {
+		return at.offset >= end, nil
+	}
+	if !s.awaitTurn(ctx) {
+		response.End()
+		_ = s.inTurn(ctx, func() error { return nil }) // Reading again is pointless until the client has read.
+		return false, errNotSent
+	}
+	defer func() { <-s.turn }()
+	err = s.send(ctx, j, f, response)
+	return at.offset >= end, err
+}
+
+// awaitTurn acquires s.turn for a worker that holds records. It returns false if the worker should drop them instead, so
+// that a client that stops reading holds only the responses that gRPC has accepted.
+func (s *stream) awaitTurn(ctx context.Context) bool {
+	select {
+	case s.turn <- struct{}{}:
+		return true
+	default:
+	}
+	tick := time.NewTicker(turnCheckInterval)
+	defer tick.Stop()
+	for since := time.Now(); ; {
+		select {
+		case s.turn <- struct{}{}:
+			return true
+		case <-ctx.Done():
+			return false
+		case <-tick.C:
+			if s.Responses.UnderPressure() || time.Since(since) >= maxTurnWait {
+				return false
+			}
+		}
+	}
+}
+
+// send sends the result of a read, unless the cursor was paused or closed during the read, or other responses have used
+// the credit or the quota. The caller holds s.turn, so the last two cannot happen now.
+func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *inflight.Response) error {
+	s.mu.Lock()
+	wanted := j.state == running && !j.paused && s.credit > 0
+	s.mu.Unlock()
+	if !wanted || len(f.Batches) > 0 && s.rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes) == 0 {
+		return errNotSent
+	}
+	return j.position.deliver(ctx, &f, j.maxBytes, func(f *ReadResult) (int64, int, error) {
+		next, records, used, err := s.client.SendRecords(&j.Cursor, f, response)
+		if err != nil {
+			return next, 0, err
+		}
+		j.reported = true
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.credit.add(-int64(used))
+		j.credit.add(-int64(used))
+		s.trace.records += int64(records)
+		return next, records, nil
+	})
+}
