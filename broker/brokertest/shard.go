@@ -73,6 +73,13 @@ func (s *Shard) Set(f func()) {
 	}
 }
 
+// Watchers returns the number of watches on the shard's replicas.
+func (s *Shard) Watchers() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.watchers)
+}
+
 // ReplicaOn returns the shard's replica on a node.
 func (s *Shard) ReplicaOn(node string) *Replica { return &Replica{s, node} }
 

@@ -1,0 +1,149 @@
+package grpc
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/internal/pause"
+)
+
+// follow starts readers of partition 1, of which half use streams and half long polls. It returns their record count.
+func follow(t *testing.T, n *streamNode, readers int) *atomic.Int64 {
+	t.Helper()
+	var records atomic.Int64
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	for range readers / 2 {
+		wg.Go(func() {
+			req := &streamhousev1.ConsumeStreamRequest{Topic: "t", Partition: 1, Follow: true}
+			_ = n.consumeStream(t.Context(), req, func(res *streamhousev1.ConsumeStreamResponse) error {
+				records.Add(int64(len(res.GetRecords())))
+				return nil
+			})
+		})
+		wg.Go(func() {
+			req := &streamhousev1.ConsumeRequest{Topic: "t", Partition: 1, MaxWait: durationpb.New(time.Minute)}
+			for res, err := n.Consume(t.Context(), req); err == nil; res, err = n.Consume(t.Context(), req) {
+				records.Add(int64(len(res.GetRecords())))
+				req.Offset = res.GetNextOffset()
+			}
+		})
+	}
+	synctest.Wait()
+	return &records
+}
+
+func TestReadersShareTheirWait(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 }) // A follower learns of a commit after the leader.
+		records := follow(t, n, 100)
+		calls := n.nodeCalls()
+		for i := range int64(20) {
+			n.store(t, 1, "x")
+			synctest.Wait()
+			require.Equal(t, 100*(i+1), records.Load())
+		}
+		require.Equal(t, calls, n.nodeCalls())
+	})
+}
+
+func TestReadersShareTheirWaitAtAnOlderLeader(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		n.Peers["n2"].Unimplemented = []string{"AwaitTails"}
+		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
+		records := follow(t, n, 100)
+		s := n.open(t, &partitionsRequest{Open: cursors(2)[1:]})
+		s.expect(16*time.Second, "2:")
+		calls := n.nodeCalls()
+		for i := range int64(20) {
+			n.store(t, 1, "x")
+			s.expect(0, "2:x")
+			require.Equal(t, 100*(i+1), records.Load())
+		}
+		require.Equal(t, calls+20, n.nodeCalls())
+	})
+}
+
+// The leader pushes only small batches, and a reader gets no more of them than it has asked for.
+func TestSharedWaitRespectsSizes(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
+		open := cursors(2)[1:]
+		open[0].MaxBytes = 1
+		s := n.open(t, &partitionsRequest{Options: &partitionsOptions{RecordBatches: true}, Open: open})
+		s.within(instantly)
+		leader := n.Shards[1].LeaderID
+		n.Shards[1].Set(func() { n.Shards[1].LeaderID = "" })
+		s.within(instantly)
+		n.store(t, 1, "a", "b") // The repeated wait gets both batches.
+		n.Shards[1].Set(func() { n.Shards[1].LeaderID = leader })
+		responses := s.within(time.Second)
+		require.Len(t, responses, 2)
+
+		fetches := n.Peers["n2"].Count("Fetch")
+		n.store(t, 1, strings.Repeat("x", 300<<10))
+		require.Equal(t, int64(3), s.within(instantly)[0].GetNextOffset())
+		require.Equal(t, fetches+1, n.Peers["n2"].Count("Fetch"))
+	})
+}
+
+// A long poll that has joined a wait must not take its silence for the end of the partition.
+func TestJoinedPollConfirmsTheEnd(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
+		follow(t, n, 2)
+		n.Peers["n2"].Frozen.Store(true)
+		n.Shards[1].Set(func() { n.Shards[1].LeaderID = "n3/r" })
+		n.store(t, 1, "acknowledged")
+		res, err := n.Consume(t.Context(), &streamhousev1.ConsumeRequest{Topic: "t", Partition: 1, MaxWait: durationpb.New(time.Millisecond)})
+		require.NoError(t, err)
+		require.Equal(t, "acknowledged", values(res.GetRecords()))
+	})
+}
+
+func TestSharedWaitLeavesAFrozenLeader(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		s := n.open(t, &partitionsRequest{Open: cursors(2)[1:]})
+		s.expect(time.Minute, "2:")
+		n.Peers["n2"].Frozen.Store(true)
+		n.Shards[1].Set(func() { n.Shards[1].LeaderID = "n3/r" })
+		n.store(t, 1, "a")
+		s.expect(5*time.Second, "2:a")
+	})
+}
+
+func TestUnusedWaitsLeaveTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newStreamNode(t, false, 2, Config{})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		rpc, err := n.client.ConsumePartitions(ctx)
+		require.NoError(t, err)
+		require.NoError(t, rpc.Send(&partitionsRequest{Open: cursors(2)}))
+		for i := range 3 { // Nothing ends the wait of a deleted partition.
+			name := "deleted-" + strconv.Itoa(i)
+			n.Meta.CreateTopic(t, name, 1000, nil)
+			open := cursors(1000)
+			for _, c := range open {
+				c.Topic = name
+			}
+			require.Len(t, n.open(t, &partitionsRequest{Open: open}).within(time.Second), 1000)
+			n.Meta.DeleteTopic(t, name)
+		}
+		require.NoError(t, pause.For(ctx, 3*time.Second))
+		require.Equal(t, 1, n.Shards[1].Watchers())
+		cancel()
+		require.NoError(t, pause.For(t.Context(), 3*time.Second))
+		require.Zero(t, n.Shards[1].Watchers())
+	})
+}
