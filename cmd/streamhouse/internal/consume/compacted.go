@@ -41,55 +41,79 @@ func (r *round) observe(offset, end int64) {
 	}
 }
 
-// finished reports whether all assigned partitions are complete. It starts another round where one is needed.
+// finished reports whether all partitions that are being read are complete. It starts another round where one is needed.
 func (r *session) finished(ctx context.Context) (bool, error) {
 	if !r.atEnds() {
 		return false, nil
 	}
-	for _, tp := range r.consumer.Assignment() {
-		last, end := r.rounds[tp.Partition], r.ends[tp.Partition]
-		if last == nil || !last.skipped && last.next >= end {
-			continue
-		}
-		if r.job.Until != client.LogEnd {
-			r.logf("topic %s is compacted, so the output may lack the keys that were written again after --until", r.job.Topic)
-			r.rounds = nil
-			break
-		}
-		if err := r.startRound(ctx, tp, last); err != nil {
-			return false, fmt.Errorf("partition %d is compacted, and the output may lack keys that were updated while it was read: %w", tp.Partition, err)
+	var parts []int32
+	for _, tp := range r.reading {
+		if last := r.rounds[tp.Partition]; last != nil && (last.skipped || last.next < r.ends[tp.Partition]) {
+			parts = append(parts, tp.Partition)
 		}
 	}
+	if len(parts) == 0 {
+		return true, nil
+	}
+	if r.job.Until != client.LogEnd {
+		r.logf("topic %s is compacted, so the output may lack the keys that were written again after --until", r.job.Topic)
+		r.rounds = nil
+		return true, nil
+	}
+	ends, err := r.nextEnds(ctx, parts)
+	if err != nil {
+		return false, lackingKeysError(parts[0], err)
+	}
+	for _, p := range parts {
+		if err := r.startRound(p, ends[p]); err != nil {
+			return false, lackingKeysError(p, err)
+		}
+	}
+	r.setReading(r.reading)
 	return r.atEnds(), nil
 }
 
-// startRound moves the end of a partition, unless no record beyond it can have replaced a skipped one.
-func (r *session) startRound(ctx context.Context, tp client.TopicPartition, last *round) error {
+func lackingKeysError(p int32, err error) error {
+	return fmt.Errorf("partition %d is compacted, and the output may lack keys that were updated while it was read: %w", p, err)
+}
+
+// nextEnds returns the current ends of partitions. It omits a partition if no new record can have replaced a skipped one.
+func (r *session) nextEnds(ctx context.Context, parts []int32) (map[int32]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.job.Timeout)
 	defer cancel()
-	end := r.ends[tp.Partition]
-	delete(r.rounds, tp.Partition)
+	ends, err := listOffsets(ctx, r.admin, r.job.Topic, client.LogEnd.With(r.job.Isolation), parts...)
 	// Markers are skipped too, so the rounds of a busy topic with transactions need another way to end: compaction sees
-	// only uploaded records. The first round does not rely on that, because the description may be stale.
-	if last.length > 0 {
-		t, err := r.admin.DescribeTopic(ctx, tp.Topic)
-		if err != nil || slices.ContainsFunc(t.Partitions, func(p client.Partition) bool { return p.Number == tp.Partition && p.UploadedEndOffset <= end }) {
-			return err
+	// only uploaded records. The first round does not rely on that, because the description may be stale. The description
+	// has all partitions, so it is requested only if it can make a difference.
+	isBusy := func(p int32) bool { return ends[p] > r.ends[p] && r.rounds[p].length > 0 }
+	if err != nil || !slices.ContainsFunc(parts, isBusy) {
+		return ends, err
+	}
+	t, err := r.admin.DescribeTopic(ctx, r.job.Topic)
+	for _, p := range t.Partitions {
+		if isBusy(p.Number) && p.UploadedEndOffset <= r.ends[p.Number] {
+			delete(ends, p.Number)
 		}
 	}
-	ends, err := listOffsets(ctx, r.admin, tp.Topic, client.LogEnd.With(r.job.Isolation), tp.Partition)
-	if err != nil || ends[tp.Partition] <= end {
-		return err
+	return ends, err
+}
+
+// startRound moves the end of a partition forward to end. If end is not ahead, the partition is complete.
+func (r *session) startRound(p int32, end int64) error {
+	last := r.rounds[p]
+	delete(r.rounds, p)
+	if end <= r.ends[p] {
+		return nil
 	}
-	next := &round{next: end, length: ends[tp.Partition] - end, losing: last.losing}
+	next := &round{next: r.ends[p], length: end - r.ends[p], losing: last.losing}
 	if next.length >= last.length {
 		if next.losing++; next.losing > maxLosingRounds {
 			return errors.New("records are written faster than they are read; write the output to a file, or use --follow")
 		}
 	}
-	r.rounds[tp.Partition], r.ends[tp.Partition], r.lastRecords = next, ends[tp.Partition], time.Now()
+	r.rounds[p], r.ends[p], r.lastRecords = next, end, time.Now()
 	if last.dropped == 0 {
 		return nil
 	}
-	return r.consumer.Seek(tp, last.dropped)
+	return r.consumer.Seek(client.TopicPartition{Topic: r.job.Topic, Partition: p}, last.dropped)
 }

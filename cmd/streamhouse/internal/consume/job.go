@@ -11,9 +11,6 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
 )
 
-// maxFollowed limits the number of partitions to follow, because each one keeps a request in flight.
-const maxFollowed = 1024
-
 // Job describes what to read. The caller has validated it.
 type Job struct {
 	Topic string
@@ -96,10 +93,24 @@ func (j *Job) partitionsOf(t client.Topic) ([]int32, error) {
 		return nil, fmt.Errorf("--from %s: an offset requires --partition, because topic %s has %d partitions", j.From, j.Topic, len(parts))
 	case isOffset(j.Until) && len(parts) > 1:
 		return nil, fmt.Errorf("--until %s: an offset requires --partition, because topic %s has %d partitions", j.Until, j.Topic, len(parts))
-	case j.Follow && len(parts) > maxFollowed && j.Group == "":
-		return nil, fmt.Errorf("--follow: topic %s has %d partitions, but at most %d can be followed; use --partition", j.Topic, len(parts), maxFollowed)
 	}
 	return parts, nil
+}
+
+func (j *Job) topicPartitions(parts []int32) []client.TopicPartition {
+	tps := make([]client.TopicPartition, len(parts))
+	for i, p := range parts {
+		tps[i] = client.TopicPartition{Topic: j.Topic, Partition: p}
+	}
+	return tps
+}
+
+func numbersOf(tps []client.TopicPartition) []int32 {
+	parts := make([]int32, len(tps))
+	for i, tp := range tps {
+		parts[i] = tp.Partition
+	}
+	return parts
 }
 
 func isOffset(at client.Position) bool {

@@ -25,6 +25,8 @@ type member struct {
 	parts []int32
 	// positioned holds the partitions to which --from has already been applied.
 	positioned map[client.TopicPartition]bool
+	// rebalanced is set if a callback has run since the last check, so that the assignment may have changed.
+	rebalanced bool
 	// callbackErr is the first error from a rebalance callback.
 	callbackErr error
 	// idleSince is when the member last had partitions, and lastDescribe is when it last called DescribeGroup.
@@ -53,13 +55,16 @@ func (r *session) readAsMember(ctx context.Context, parts []int32) error {
 		Topics: []string{r.job.Topic},
 		// The callbacks use the outer ctx, because an interrupt does not cancel the context that the consumer passes to
 		// them.
-		OnAssigned: func(_ context.Context, tps []client.TopicPartition) { m.fail(m.onAssigned(ctx, tps)) },
-		OnRevoked:  func(_ context.Context, _ []client.TopicPartition) { m.fail(m.onRevoked(ctx)) },
+		OnAssigned: func(_ context.Context, tps []client.TopicPartition) { m.noteRebalance(m.onAssigned(ctx, tps)) },
+		OnRevoked:  func(context.Context, []client.TopicPartition) { m.noteRebalance(m.onRevoked(ctx)) },
+		OnLost:     func(context.Context, []client.TopicPartition) { m.noteRebalance(nil) },
 	}
-	return r.run(ctx, cfg, func(context.Context) error { return nil }, m.check)
+	return r.run(ctx, cfg, func() error { return r.loop(ctx, m.check) })
 }
 
-func (m *member) fail(err error) {
+// noteRebalance records the result of a callback for check.
+func (m *member) noteRebalance(err error) {
+	m.rebalanced = true
 	if m.callbackErr == nil && !errors.Is(err, client.ErrNotOwned) {
 		m.callbackErr = err
 	}
@@ -74,19 +79,17 @@ func (m *member) onAssigned(ctx context.Context, tps []client.TopicPartition) er
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.job.Timeout)
 	defer cancel()
+	starts, err := m.startOffsets(ctx, numbersOf(tps))
+	if err != nil {
+		return err
+	}
+	if err := m.startAt(ctx, tps, starts); err != nil {
+		return err
+	}
 	for _, tp := range tps {
-		var err error
-		if offset, ok := m.job.From.Offset(); ok {
-			err = m.consumer.Seek(tp, offset)
-		} else {
-			err = m.consumer.SeekTo(ctx, m.job.From, tp)
-		}
-		if err != nil {
-			return err
-		}
 		m.positioned[tp] = true
 	}
-	return m.commitStart(ctx, tps)
+	return nil
 }
 
 // onRevoked commits before partitions move to another member, even if the command was interrupted.
@@ -104,16 +107,17 @@ func (m *member) check(ctx context.Context) error {
 	if m.callbackErr != nil {
 		return m.callbackErr
 	}
-	m.reportAssignment()
+	if m.rebalanced || len(m.reading) == 0 {
+		m.rebalanced = false
+		m.setReading(m.consumer.Assignment())
+		m.reportAssignment()
+	}
 	return m.checkAssignment(ctx)
 }
 
 // reportAssignment prints the assigned partitions whenever they change.
 func (m *member) reportAssignment() {
-	var numbers []int32
-	for _, tp := range m.consumer.Assignment() {
-		numbers = append(numbers, tp.Partition)
-	}
+	numbers := numbersOf(m.reading)
 	text := fmt.Sprintf("group %s: reading %s %s of %s", m.job.Group, output.Plural(len(numbers), "partition"), ranges.Format(numbers, ","), m.job.Topic)
 	if len(numbers) == 0 {
 		if m.lastStatus == "" && time.Since(m.idleSince) < standbyAfter {
@@ -131,7 +135,7 @@ func (m *member) reportAssignment() {
 // member has had no partitions for too long.
 func (m *member) checkAssignment(ctx context.Context) error {
 	now := time.Now()
-	if len(m.consumer.Assignment()) > 0 {
+	if len(m.reading) > 0 {
 		m.idleSince = now
 		return m.checkProgress(ctx, m.parts)
 	}

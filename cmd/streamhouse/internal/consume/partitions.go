@@ -43,21 +43,15 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 		first.next = starts[p]
 	}
 	var unread []int32
-	for _, p := range parts {
-		if r.sink.Full() {
-			break
+	tps := r.job.topicPartitions(parts)
+	err = r.run(ctx, client.ConsumerConfig{Partitions: tps}, func() (err error) {
+		if err = r.startAt(ctx, tps, starts); err == nil {
+			unread, err = r.readInTurn(ctx, tps)
 		}
-		err := r.readFrom(ctx, starts, []int32{p}, func(ctx context.Context) error {
-			if r.ends[p] == unknownEnd && time.Since(r.lastRecords) >= r.idleTimeout {
-				return errNoRecords
-			}
-			return r.checkProgress(ctx, []int32{p})
-		})
-		if errors.Is(err, errNoRecords) {
-			unread = append(unread, p) // the other partitions may still be readable
-		} else if err != nil {
-			return err
-		}
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	return r.explainUnread(ctx, unread)
 }
@@ -65,31 +59,50 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 // errNoRecords stops reading a partition that has returned no records within the idle timeout.
 var errNoRecords = errors.New("no records received")
 
-// readFrom reads partitions from the offsets in starts. A partition without an entry starts at the group's committed
-// offset, or at the log start offset if the group has not committed one.
-func (r *session) readFrom(ctx context.Context, starts map[int32]int64, parts []int32, check func(context.Context) error) error {
-	var cfg client.ConsumerConfig
-	for _, p := range parts {
-		cfg.Partitions = append(cfg.Partitions, client.TopicPartition{Topic: r.job.Topic, Partition: p})
+// readInTurn reads each partition to its end while the others are paused, so that all share the consumer's streams and
+// only one has prefetched records. It returns the partitions that it could not read.
+func (r *session) readInTurn(ctx context.Context, tps []client.TopicPartition) (unread []int32, err error) {
+	if err := r.consumer.Pause(tps...); err != nil {
+		return nil, err
 	}
-	seek := func(ctx context.Context) error {
-		for _, tp := range cfg.Partitions {
-			if at, ok := starts[tp.Partition]; ok {
-				if err := r.consumer.Seek(tp, at); err != nil {
-					return err
-				}
-			}
+	for _, tp := range tps {
+		if r.sink.Full() {
+			break
 		}
-		return r.commitStart(ctx, cfg.Partitions)
+		if r.atEnd(tp) {
+			continue
+		}
+		if err := r.readAlone(ctx, tp); errors.Is(err, errNoRecords) {
+			unread = append(unread, tp.Partition) // the other partitions may still be readable
+		} else if err != nil {
+			return nil, err
+		}
 	}
-	return r.run(ctx, cfg, seek, check)
+	return unread, nil
+}
+
+// readAlone resumes a partition, reads it to its end, and pauses it again.
+func (r *session) readAlone(ctx context.Context, tp client.TopicPartition) error {
+	if err := r.consumer.Resume(tp); err != nil {
+		return err
+	}
+	r.setReading([]client.TopicPartition{tp})
+	r.lastRecords = time.Now()
+	err := r.loop(ctx, func(ctx context.Context) error {
+		if r.ends[tp.Partition] == unknownEnd && time.Since(r.lastRecords) >= r.idleTimeout {
+			return errNoRecords
+		}
+		return r.checkProgress(ctx, []int32{tp.Partition})
+	})
+	return errors.Join(err, r.consumer.Pause(tp))
 }
 
 // follow reads partitions indefinitely, including those that are later added to the topic.
 func (r *session) follow(ctx context.Context, parts []int32, starts map[int32]int64) error {
 	for {
+		r.setReading(r.job.topicPartitions(parts))
 		lastCheck := time.Now()
-		err := r.readFrom(ctx, starts, parts, func(ctx context.Context) error {
+		check := func(ctx context.Context) error {
 			if r.job.Partition != nil || time.Since(lastCheck) < partitionCheckInterval {
 				return r.checkProgress(ctx, parts)
 			}
@@ -100,12 +113,18 @@ func (r *session) follow(ctx context.Context, parts []int32, starts map[int32]in
 			}
 			r.logf("topic %s now has %s; reading the new ones too", r.job.Topic, output.Count(len(current), "partition"))
 			parts = current
-			for _, tp := range r.consumer.Assignment() {
+			for _, tp := range r.reading {
 				if at, err := r.consumer.Position(tp); err == nil && at >= 0 {
 					starts[tp.Partition] = at
 				}
 			}
 			return errPartitionsAdded
+		}
+		err := r.run(ctx, client.ConsumerConfig{Partitions: r.reading}, func() error {
+			if err := r.startAt(ctx, r.reading, starts); err != nil {
+				return err
+			}
+			return r.loop(ctx, check)
 		})
 		if !errors.Is(err, errPartitionsAdded) {
 			return err
@@ -117,7 +136,7 @@ func (r *session) follow(ctx context.Context, parts []int32, starts map[int32]in
 // group's committed offsets.
 func (r *session) startOffsets(ctx context.Context, parts []int32) (map[int32]int64, error) {
 	if offset, ok := r.job.From.Offset(); ok {
-		return map[int32]int64{parts[0]: offset}, nil
+		return sameOffset(parts, offset), nil
 	}
 	if r.job.FromCommitted {
 		return make(map[int32]int64), nil
@@ -141,11 +160,16 @@ func (r *session) findEnds(ctx context.Context, parts []int32) error {
 	}
 	r.logf("failed to get the end offsets; reading the records that are available: %v", err)
 	r.idleTimeout = max(r.idleTimeout/time.Duration(len(parts)), MinIdleTimeout)
-	r.ends = make(map[int32]int64, len(parts))
-	for _, p := range parts {
-		r.ends[p] = unknownEnd
-	}
+	r.ends = sameOffset(parts, unknownEnd)
 	return nil
+}
+
+func sameOffset(parts []int32, offset int64) map[int32]int64 {
+	offsets := make(map[int32]int64, len(parts))
+	for _, p := range parts {
+		offsets[p] = offset
+	}
+	return offsets
 }
 
 // checkStart returns an error if --from is an offset beyond the end of the partition.

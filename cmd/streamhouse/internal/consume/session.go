@@ -46,6 +46,9 @@ type session struct {
 	sink   *lines.Sink
 
 	consumer *client.Consumer
+	// reading holds the partitions that are being read, and unfinished those of them that may not be at their ends yet.
+	// They keep the work for each Poll independent of the number of partitions.
+	reading, unfinished []client.TopicPartition
 	// ends holds the offset at which reading stops in each partition, or unknownEnd. It is nil with --follow.
 	ends map[int32]int64
 	// rounds holds the partitions of a compacted topic whose ends may still have to move.
@@ -63,17 +66,17 @@ type session struct {
 	idleTimeout time.Duration
 	// lastPoll, lastRecords and lastCommit are when the session last polled, received records and committed.
 	lastPoll, lastRecords, lastCommit time.Time
-	// positionSum is the sum of the consumer's positions after the last poll without records.
+	// positionSum is the sum of the consumer's positions at the time lastSum.
 	positionSum int64
+	lastSum     time.Time
 }
 
 func isCanceled(err error) bool { return errors.Is(err, context.Canceled) }
 
-// run creates a consumer and reads until the job is complete or check fails. seek positions the partitions before the
-// first Poll. On every exit path, run commits the processed records and leaves the group.
-func (r *session) run(ctx context.Context, cfg client.ConsumerConfig, seek, check func(context.Context) error) error {
+// run creates a consumer and calls read. On every exit path, it commits the processed records and leaves the group.
+func (r *session) run(ctx context.Context, cfg client.ConsumerConfig, read func() error) error {
 	cfg.Group, cfg.Reset, cfg.ManualCommit, cfg.MaxPollRecords = r.job.Group, client.ResetNone, true, pollRecords
-	cfg.Isolation = r.job.Isolation
+	cfg.Start, cfg.Isolation = client.LogStart, r.job.Isolation
 	c, err := client.NewConsumer(r.client, cfg)
 	if err != nil {
 		return err
@@ -81,10 +84,7 @@ func (r *session) run(ctx context.Context, cfg client.ConsumerConfig, seek, chec
 	r.consumer = c
 	r.lastRecords, r.lastPoll = time.Now(), time.Now()
 	r.sink.Begin()
-	if err = seek(ctx); err == nil {
-		err = r.loop(ctx, check)
-	}
-	if err == nil {
+	if err = read(); err == nil {
 		err = r.awaitReader(ctx)
 	}
 	if ctx.Err() != nil {
@@ -103,6 +103,7 @@ func (r *session) run(ctx context.Context, cfg client.ConsumerConfig, seek, chec
 	return errors.Join(err, leaveErr)
 }
 
+// loop reads until the job is complete, the partitions are at their ends, or check fails.
 func (r *session) loop(ctx context.Context, check func(context.Context) error) error {
 	for !r.sink.Full() {
 		if done, err := r.finished(ctx); done || err != nil {
@@ -120,38 +121,6 @@ func (r *session) loop(ctx context.Context, check func(context.Context) error) e
 		}
 	}
 	return nil
-}
-
-// atEnds reports whether all assigned partitions have been read to the end.
-func (r *session) atEnds() bool {
-	assigned := r.consumer.Assignment()
-	if r.ends == nil || len(assigned) == 0 || len(r.buffered) > 0 {
-		return false
-	}
-	for _, tp := range assigned {
-		if end := r.ends[tp.Partition]; end == unknownEnd {
-			if lag, err := r.consumer.Lag(tp); err != nil || lag != 0 {
-				return false
-			}
-		} else if at, err := r.consumer.Position(tp); err != nil || at < end {
-			return false
-		}
-	}
-	return true
-}
-
-// beforeEnds drops the records at or beyond the end offsets.
-func (r *session) beforeEnds(records []client.Record) []client.Record {
-	if r.ends == nil {
-		return records
-	}
-	return slices.DeleteFunc(records, func(rec client.Record) bool {
-		end := r.ends[rec.Partition]
-		if current := r.rounds[rec.Partition]; current != nil {
-			current.observe(rec.Offset, end)
-		}
-		return end != unknownEnd && rec.Offset >= end
-	})
 }
 
 // next returns the next records. It returns none if nothing arrives within pollTimeout.
@@ -184,27 +153,12 @@ func (r *session) poll(ctx context.Context) ([]client.Record, error) {
 		r.noteSkipping()
 		return nil, nil
 	default:
-		return nil, r.handlePollError(ctx, err)
+		return nil, r.handlePollError(err)
 	}
-}
-
-// noteSkipping treats a position that advances without records as progress, because skipping a large aborted transaction
-// can take longer than the idle timeout.
-func (r *session) noteSkipping() {
-	var sum int64
-	for _, tp := range r.consumer.Assignment() {
-		if at, err := r.consumer.Position(tp); err == nil {
-			sum += max(at, 0)
-		}
-	}
-	if sum > r.positionSum {
-		r.lastRecords = r.lastPoll
-	}
-	r.positionSum = sum
 }
 
 // handlePollError recovers from a Poll error if it can, and otherwise returns the error.
-func (r *session) handlePollError(ctx context.Context, err error) error {
+func (r *session) handlePollError(err error) error {
 	if errors.Is(err, client.ErrMaxPollInterval) {
 		r.logf("this member did not poll in time, so the group reassigned its partitions; records may be delivered twice")
 		return nil
@@ -215,8 +169,8 @@ func (r *session) handlePollError(ctx context.Context, err error) error {
 	}
 	_, byOffset := r.job.From.Offset()
 	switch {
-	case errors.Is(err, client.ErrNoOffset):
-		err = r.consumer.SeekTo(ctx, client.LogStart, p.TopicPartition)
+	case r.job.Group == "" && !r.job.Follow && p.TopicPartition != r.reading[0]:
+		return nil // the partition's turn is over, so the error is from a prefetch beyond its end
 	case errors.Is(err, client.ErrOffsetOutOfRange) && !byOffset:
 		err = r.skipDeleted(p)
 	case r.job.Partition != nil || byOffset:
@@ -349,40 +303,50 @@ func (r *session) collectProcessed() {
 // the last committed offset.
 func (r *session) commit(ctx context.Context) error {
 	r.collectProcessed()
-	for len(r.pending) > 0 {
-		err := r.consumer.CommitRecords(ctx, slices.Collect(maps.Values(r.pending))...)
+	records := slices.Collect(maps.Values(r.pending))
+	for len(records) > 0 {
+		err := r.consumer.CommitRecords(ctx, records...)
 		if err == nil {
-			for tp, rec := range r.pending {
-				r.committed[tp] = rec.Offset + 1
-			}
-			clear(r.pending)
 			break
 		}
 		p, ok := errors.AsType[*client.PartitionError](err)
 		if !ok || !errors.Is(err, client.ErrNotOwned) {
 			return err
 		}
+		// CommitRecords stops at the first partition that has moved. The records before it go to the back, so that the
+		// retries together check each record only about twice, even if thousands of partitions have moved.
+		i := slices.IndexFunc(records, func(rec client.Record) bool { return rec.Partition == p.Partition })
+		records = append(records[i+1:], records[:i]...)
 		delete(r.pending, p.TopicPartition)
 		r.logf("partition %d moved to another member before its offset was committed; records may be delivered twice", p.Partition)
 	}
-	r.lastCommit = time.Now()
+	for tp, rec := range r.pending {
+		r.committed[tp] = rec.Offset + 1
+	}
+	// A cleared map would keep its size, and each later commit would iterate over all of it.
+	r.pending, r.lastCommit = make(map[client.TopicPartition]client.Record), time.Now()
 	return nil
 }
 
-// commitStart commits the positions set by --from, so that the next run starts there even if this run reads nothing.
-func (r *session) commitStart(ctx context.Context, tps []client.TopicPartition) error {
+// startAt seeks to the offsets in starts. A partition without an entry starts at the group's committed offset, or else
+// at its log start offset. The positions set by --from are committed, so that the next run starts there even if this
+// run reads nothing.
+func (r *session) startAt(ctx context.Context, tps []client.TopicPartition, starts map[int32]int64) error {
+	offsets := make(map[client.TopicPartition]client.Committed)
+	for _, tp := range tps {
+		at, ok := starts[tp.Partition]
+		if !ok {
+			continue
+		}
+		if err := r.consumer.Seek(tp, at); err != nil {
+			return err
+		}
+		offsets[tp] = client.Committed{Offset: at}
+	}
 	if r.job.Group == "" || r.job.FromCommitted {
 		return nil
 	}
-	starts := make(map[client.TopicPartition]client.Committed, len(tps))
-	for _, tp := range tps {
-		at, err := r.consumer.Position(tp)
-		if err != nil {
-			return err
-		}
-		starts[tp] = client.Committed{Offset: at}
-	}
-	return r.consumer.CommitOffsets(ctx, starts)
+	return r.consumer.CommitOffsets(ctx, offsets)
 }
 
 // earlyExitError returns the error for a downstream program that exited early. The message lists the committed offsets.
@@ -399,26 +363,4 @@ func (r *session) earlyExitError() error {
 		summary = fmt.Sprintf("offsets for %d partitions", len(parts))
 	}
 	return fmt.Errorf("stdout was closed early (group %s committed %s); use --max to limit the number of records", r.job.Group, summary)
-}
-
-// checkProgress returns an error if no records have arrived within the idle timeout. With --follow, a topic may be
-// idle, so checkProgress fails only if the leaders do not respond either.
-func (r *session) checkProgress(ctx context.Context, parts []int32) error {
-	if time.Since(r.lastRecords) < r.idleTimeout {
-		return nil
-	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, min(probeTimeout, r.job.Timeout))
-	defer cancel()
-	_, err := listOffsets(timeoutCtx, r.admin, r.job.Topic, client.LogEnd, parts...)
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case err != nil:
-		return fmt.Errorf("no response for %s: %w", r.idleTimeout, err)
-	case !r.job.Follow:
-		return fmt.Errorf("more records exist, but none arrived for %s; older records are read from the object store, so check its state with streamhouse cluster status", r.idleTimeout)
-	default:
-		r.lastRecords = time.Now()
-		return nil
-	}
 }

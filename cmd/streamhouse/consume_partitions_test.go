@@ -1,0 +1,70 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// fill imports the given number of records into each partition of the topic t, and returns their values in order.
+func (s *shell) fill(partitions, records int) string {
+	s.t.Helper()
+	var input, values strings.Builder
+	for p := range partitions {
+		for i := range records {
+			fmt.Fprintf(&input, `{"partition":%d,"key":"k","value":"%[1]d/%d"}`+"\n", p, i)
+			fmt.Fprintf(&values, "%d/%d\n", p, i)
+		}
+	}
+	s.ok(input.String(), "produce", "t", "--import")
+	return values.String()
+}
+
+// countCalls runs a command line, and returns its stdout and the number of its requests by method.
+func (s *shell) countCalls(line string) (string, map[string]int) {
+	s.t.Helper()
+	before := len(s.cluster.Calls())
+	out, counts := s.ok("", strings.Fields(line)...), make(map[string]int)
+	for _, method := range s.cluster.Calls()[before:] {
+		counts[method]++
+	}
+	return out, counts
+}
+
+func TestConsumeFollowsManyPartitions(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "t", "--partitions", "1025")
+	s.ok("a\n", "produce", "t", "--partition", "0")
+	s.ok("b\n", "produce", "t", "--partition", "1024")
+	require.ElementsMatch(t, []string{"a", "b"}, strings.Fields(s.ok("", "consume", "t", "--follow", "--max", "2")))
+}
+
+func TestConsumeKeepsTheOrderOfPartitions(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "t", "--partitions", "40")
+	want := s.fill(30, 5) // Each partition needs several fetches.
+	require.Equal(t, want, s.ok("", "consume", "t"))
+}
+
+func TestMemberFindsAllStartOffsetsTogether(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "t", "--partitions", "30")
+	want := s.fill(30, 1)
+	out, calls := s.countCalls("consume t --group g --from beginning")
+	require.ElementsMatch(t, strings.Fields(want), strings.Fields(out))
+	require.Equal(t, 1, calls["ListOffsets"])
+}
+
+func TestMemberChecksAllCompactedPartitionsTogether(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "t", "--partitions", "30", "--config", "cleanup.policy=compact,delete")
+	s.fill(30, 2)
+	for p := range 30 {
+		s.cluster.Compact("t", p)
+	}
+	out, calls := s.countCalls("consume t --group g")
+	require.Len(t, strings.Fields(out), 30)
+	require.Equal(t, 2, calls["ListEnds"], "one request before the first round, and one after it")
+}
