@@ -43,9 +43,10 @@ func TestConsumeFollowsManyPartitions(t *testing.T) {
 
 func TestConsumeKeepsTheOrderOfPartitions(t *testing.T) {
 	s := newShell(t)
-	s.ok("", "topic", "create", "t", "--partitions", "40")
-	want := s.fill(30, 5) // Each partition needs several fetches.
+	s.ok("", "topic", "create", "t", "--partitions", "150")
+	want := s.fill(70, 5) // The topic needs several consumers, and each partition several fetches.
 	require.Equal(t, want, s.ok("", "consume", "t"))
+	require.Equal(t, strings.Fields(want)[:327], strings.Fields(s.ok("", "consume", "t", "--max", "327")))
 }
 
 func TestMemberFindsAllStartOffsetsTogether(t *testing.T) {

@@ -41,7 +41,7 @@ func (r *round) observe(offset, end int64) {
 	}
 }
 
-// finished reports whether all partitions that are being read are complete. It starts another round where one is needed.
+// finished reports whether the partitions being read are complete. It starts another round where one is needed.
 func (r *session) finished(ctx context.Context) (bool, error) {
 	if !r.atEnds() {
 		return false, nil
@@ -77,7 +77,7 @@ func lackingKeysError(p int32, err error) error {
 	return fmt.Errorf("partition %d is compacted, and the output may lack keys that were updated while it was read: %w", p, err)
 }
 
-// nextEnds returns the current ends of partitions. It omits a partition if no new record can have replaced a skipped one.
+// nextEnds returns the current ends of partitions, except where no new record can have replaced a skipped one.
 func (r *session) nextEnds(ctx context.Context, parts []int32) (map[int32]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.job.Timeout)
 	defer cancel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
@@ -16,6 +17,9 @@ const (
 	MinIdleTimeout = 3 * time.Second
 	// partitionCheckInterval is how often a followed topic is checked for new partitions.
 	partitionCheckInterval = 5 * time.Second
+	// partitionsPerConsumer is how many partitions one consumer reads in turn. A paused partition still uses memory here
+	// and on the node, so a large topic is read by one consumer after another.
+	partitionsPerConsumer = 64
 )
 
 // errPartitionsAdded stops the current consumer so that follow can restart it with the new partitions.
@@ -43,15 +47,21 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 		first.next = starts[p]
 	}
 	var unread []int32
-	tps := r.job.topicPartitions(parts)
-	err = r.run(ctx, client.ConsumerConfig{Partitions: tps}, func() (err error) {
-		if err = r.startAt(ctx, tps, starts); err == nil {
-			unread, err = r.readInTurn(ctx, tps)
+	for tps := range slices.Chunk(r.job.topicPartitions(parts), partitionsPerConsumer) {
+		err := r.run(ctx, client.ConsumerConfig{Partitions: tps}, func() error {
+			if err := r.startAt(ctx, tps, starts); err != nil {
+				return err
+			}
+			failed, err := r.readInTurn(ctx, tps)
+			unread = append(unread, failed...)
+			return err
+		})
+		if err != nil {
+			return err
 		}
-		return err
-	})
-	if err != nil {
-		return err
+		if r.sink.Full() {
+			break
+		}
 	}
 	return r.explainUnread(ctx, unread)
 }
