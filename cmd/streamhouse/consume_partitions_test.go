@@ -41,6 +41,18 @@ func TestConsumeFollowsManyPartitions(t *testing.T) {
 	require.ElementsMatch(t, []string{"a", "b"}, strings.Fields(s.ok("", "consume", "t", "--follow", "--max", "2")))
 }
 
+func TestConsumeFollowsAddedPartitions(t *testing.T) {
+	testVirtual(t, func(t *testing.T, s *shell) {
+		s.ok("a\n", "produce", "t", "--create", "1")
+		out, stop := s.background("consume", "t", "--follow")
+		s.eventually("the first partition is read", func() bool { return out.String() == "a\n" })
+		s.ok("", "topic", "alter", "t", "--partitions", "3")
+		s.ok("b\n", "produce", "t", "--partition", "2")
+		s.eventually("the new partition is read from its start", func() bool { return strings.Contains(out.String(), "b") })
+		require.Equal(t, result{exitOK, "a\nb\n", "topic t now has 3 partitions; reading the new ones too\n"}, stop())
+	})
+}
+
 func TestConsumeKeepsTheOrderOfPartitions(t *testing.T) {
 	s := newShell(t)
 	s.ok("", "topic", "create", "t", "--partitions", "150")
