@@ -53,8 +53,9 @@ FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && e
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 4
 DEV_ARGS     ?=
-# Restricts make bench-compare to some parts, separated by |: Everyday, Sustained, Failover, Migration, JetStream, Kafka,
-# Alone, Deployed or Transactions.
+# Restricts make bench-compare to some parts, separated by |: FixedRates, Everyday, Sustained, Failover, Migration,
+# JetStream, Kafka, Alone, Deployed or Transactions.
+# Those of make bench-release are commit, consume, everyday, fixed-rates, single-records and produce.
 # Those of make bench-history are Size, Merges, Reads, Recovery, Housekeeping and Deletion.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 # Those of make bench-sick-node are Recovery, Throughput, Stability, Replays and Saturation.
@@ -179,15 +180,15 @@ fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, bench-first-record, bench-history, bench-merge, bench-mirror, bench-queue, bench-release, bench-scaling and bench-sick-node
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|FirstRecord|History|Merge|Mirror|Queue|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
-# Building the NATS server and the releases takes minutes, and Everyday and Failover need neither.
-COMPARED_SERVERS = $(if $(filter-out Everyday Failover,$(or $(subst |, ,$(PART)),all)),$(BIN)/nats-server $(RELEASED))
+# Building the NATS server and the releases takes minutes, and FixedRates, Everyday and Failover need neither.
+COMPARED_SERVERS = $(if $(filter-out FixedRates Everyday Failover,$(or $(subst |, ,$(PART)),all)),$(BIN)/nats-server $(RELEASED))
 
-# A published table must come from one run of this version, so other runs only print their results. Everyday, Sustained,
-# Failover, Deployed and Transactions have tables of their own. Each level of the pattern gets parentheses, because go test
-# would start a new pattern at a bare |.
+# A published table must come from one run of this version, so other runs only print their results. FixedRates, Everyday,
+# Sustained, Failover, Deployed and Transactions have tables of their own. Each level of the pattern gets parentheses, because
+# go test would start a new pattern at a bare |.
 bench-compare: $(SERVERS) $(COMPARED_SERVERS) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn python3
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Everyday Sustained Failover Migration Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 3h -v ./benchmarks $(if $(filter-out FixedRates Everyday Sustained Failover Migration Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-first-record: build ## Compare the start and the idle memory of one node with Apache Kafka's, and publish the results
 	@tools/kafkaclients.sh java mvn
@@ -208,8 +209,8 @@ bench-queue: $(SERVERS) ## Compare queues with the share groups of Apache Kafka,
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkQueue$$' -benchtime 1x -timeout 40m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
 
-bench-release: $(SERVERS) $(RELEASED) ## Compare the performance of this version with the latest release
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$' -benchtime 1x -timeout 60m -v ./benchmarks
+bench-release: $(SERVERS) $(RELEASED) ## Compare the performance of this version with the latest release; PART selects a part
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 90m -v ./benchmarks
 
 bench-scaling: $(SERVERS) ## Measure moves, the balancer and a growing cluster, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn

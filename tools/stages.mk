@@ -11,8 +11,8 @@ CI_STAGES   := test:20m:3m verify:15m:1m lint:30m:1m $(LONG_STAGES)
 NIGHTLY_STAGES := packages:20m chart:30m nightly-compose:20m nightly-testcontainers:30m \
 	nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
-	nightly-mirror:2h nightly-queue:1h nightly-history:1h applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-mirror:30m \
-	bench-first-record:20m bench-history:3h bench-queue:45m bench-release:1h bench-scaling:1h sick-node:40m bench-sick-node:2h browser:20m \
+	nightly-mirror:2h nightly-queue:1h nightly-history:1h applications:2h bench-smoke:30m bench:1h bench-compare:3h bench-merge:1h bench-mirror:30m \
+	bench-first-record:20m bench-history:3h bench-queue:45m bench-release:90m bench-scaling:1h sick-node:40m bench-sick-node:2h browser:20m \
 	nightly-aging-simulated:1h nightly-aging:90m
 
 # Restricts make ci or make nightly to the named stages, as in STAGES="chart mutants".

@@ -22,7 +22,7 @@ func roundDuration() time.Duration { return fullOrShort(*roundTime, 100*time.Mil
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
 // targets, but fails only if a workload returns an error. With -update-docs, it publishes the results in the manual,
-// where the Everyday, Sustained, Failover, Deployed and Transactions parts have tables of their own.
+// where the FixedRates, Everyday, Sustained, Failover, Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
 	if addrs := os.Getenv(envProbe); addrs != "" {
 		serveProbe(b, strings.Split(addrs, ","))
@@ -33,6 +33,16 @@ func BenchmarkCompare(b *testing.B) {
 	if pages != nil {
 		everydaySection.read(b, pages.root) // Report missing markers before the measurements.
 		sustainedSection.read(b, pages.root)
+	}
+	firstFixed := len(report.results)
+	if ok := b.Run("FixedRates", func(b *testing.B) {
+		if pages != nil {
+			fixedRatesSection.read(b, pages.root)
+			section{resultsPage, fixedRatesSection.name, fixedRatesSection.command}.read(b, pages.root)
+		}
+		measureFixedRates(b)
+	}); ok && pages != nil {
+		pages.publish(b, fixedRatesSection, report.results[firstFixed:], apacheKafka)
 	}
 	firstEveryday := len(report.results)
 	if ok := b.Run("Everyday", measureEveryday); ok && pages != nil {

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -44,11 +45,15 @@ func startCPUProfiles(b *testing.B, c *harness.Cluster, seconds int) (wait func(
 }
 
 // profiled wraps a measurement. With -node-profiles, each call writes one CPU profile of all nodes together, in a file
-// that is named after the benchmark.
+// that is named after the benchmark. Those of another binary go into the subdirectory baseline.
 func profiled[T any](b *testing.B, c *harness.Cluster, measure func() T) func() T {
 	b.Helper()
 	if *profileDir == "" {
 		return measure
+	}
+	dir := *profileDir
+	if c.Nodes[0].Binary != "" {
+		dir = filepath.Join(dir, "baseline")
 	}
 	return func() T {
 		ctx, stop := context.WithCancel(b.Context())
@@ -65,8 +70,8 @@ func profiled[T any](b *testing.B, c *harness.Cluster, measure func() T) func() 
 		wg.Wait()
 		merged, err := profile.Merge(profiles)
 		require.NoError(b, err)
-		require.NoError(b, os.MkdirAll(*profileDir, 0o755))
-		f, err := os.CreateTemp(*profileDir, strings.ReplaceAll(b.Name(), "/", "-")+"-*.prof")
+		require.NoError(b, os.MkdirAll(dir, 0o755))
+		f, err := os.CreateTemp(dir, strings.ReplaceAll(b.Name(), "/", "-")+"-*.prof")
 		require.NoError(b, err)
 		require.NoError(b, errors.Join(merged.Write(f), f.Close()))
 		return outcome

@@ -102,11 +102,16 @@ type goConsumer struct {
 func goConsumers(c *harness.Cluster) consumerKind {
 	return consumerKind{"go", "Go client", func(b *testing.B, topic string, offset int64) consumer {
 		b.Helper()
-		cl := c.Client(client.Config{})
-		r, err := client.NewConsumer(cl, client.ConsumerConfig{Topics: []string{topic}, Start: client.AtOffset(offset)})
-		require.NoError(b, err)
-		return goConsumer{cl, r}
+		return newGoConsumer(b, c.Client(client.Config{}), client.ConsumerConfig{Topics: []string{topic}, Start: client.AtOffset(offset)})
 	}}
+}
+
+// newGoConsumer returns a consumer that owns cl.
+func newGoConsumer(b *testing.B, cl *client.Client, cfg client.ConsumerConfig) consumer {
+	b.Helper()
+	r, err := client.NewConsumer(cl, cfg)
+	require.NoError(b, err)
+	return goConsumer{cl, r}
 }
 
 func (c goConsumer) poll(ctx context.Context, f func(int32, int64, []byte)) error {
@@ -118,7 +123,7 @@ func (c goConsumer) poll(ctx context.Context, f func(int32, int64, []byte)) erro
 }
 
 func (c goConsumer) close() {
-	_ = c.consumer.Close(context.Background()) // Without a group, there is nothing to commit.
+	_ = c.consumer.Close(context.Background()) // No benchmark resumes from the last commit.
 	_ = c.client.Close()
 }
 

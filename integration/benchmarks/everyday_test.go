@@ -23,6 +23,7 @@ const (
 
 	cpuSuffix        = ": CPU time of the nodes"
 	throughputSuffix = ": throughput"
+	compilerSuffix   = ": share of the JIT compilers in Kafka's CPU time"
 )
 
 // mainEverydayRows returns the rows that the performance page shows.
@@ -157,7 +158,7 @@ func compareEveryday(b *testing.B, baseline string, ours, theirs *system) {
 			addRatio(b, label+throughputSuffix, "records/s", nil, ourRates, theirRates)
 			addRatio(b, label+": resident memory of the nodes", "MB", nil, our.of(nodeMemory), their.of(nodeMemory))
 			if theirs.apache != nil {
-				addResult(result{label: label + ": share of the JIT compilers in Kafka's CPU time", value: their.compilerPercent(), unit: "%", target: atMost(maxCompilerPercent)})
+				addResult(result{label: label + compilerSuffix, value: their.compilerPercent(), unit: "%", target: atMost(maxCompilerPercent)})
 			}
 		})
 	}

@@ -63,6 +63,7 @@ func BenchmarkRelease(b *testing.B) {
 	b.Run("everyday", func(b *testing.B) {
 		compareEveryday(b, "baseline: ", startStreamHouse(b, setup{}).warm(b), startStreamHouse(b, setup{binary: baseline}).warm(b))
 	})
+	b.Run("fixed-rates", func(b *testing.B) { compareFixedRatesWithRelease(b, baseline) })
 	b.Run("single-records", func(b *testing.B) { compareSingleRecords(b, baseline) })
 	b.Run("produce", func(b *testing.B) {
 		ours, theirs, byKafka, byGRPC := pair(b, nil)

@@ -17,13 +17,15 @@ import (
 type figure int
 
 const (
-	mbPerSecond figure = iota
-	nodeCPU            // s/GB
-	compilerCPU        // s/GB, the part of nodeCPU that JIT compilers use
-	storeCPU           // s/GB
-	clientCPU          // s/GB, including the relays
-	nodeFaults         // page faults per GB
-	nodeMemory         // resident MB at the end
+	mbPerSecond  figure = iota
+	nodeCPU             // s/GB
+	compilerCPU         // s/GB, the part of nodeCPU that JIT compilers use
+	storeCPU            // s/GB
+	clientCPU           // s/GB, including the relays
+	nodeFaults          // page faults per GB
+	nodeSwitches        // context switches per GB
+	nodeMemory          // resident MB at the end
+	endToEndP99         // ms, only at a fixed rate
 	figureCount
 )
 
@@ -32,10 +34,12 @@ type sample [figureCount]float64
 
 type samples []sample
 
-func (s samples) of(f figure) []float64 {
+func (s samples) of(f figure) []float64 { return s.scaled(f, 1) }
+
+func (s samples) scaled(f figure, factor float64) []float64 {
 	values := make([]float64, len(s))
 	for i := range s {
-		values[i] = s[i][f]
+		values[i] = s[i][f] * factor
 	}
 	return values
 }
@@ -58,7 +62,7 @@ func (s *system) measure(b *testing.B, size int64, work func()) sample {
 	counters := func() sample {
 		return sample{
 			nodeCPU: sum(s.pids, cpu), compilerCPU: sum(s.pids, compilerSeconds), nodeFaults: sum(s.pids, pageFaults),
-			storeCPU: sum(s.storePIDs, cpu), clientCPU: cpu(b, os.Getpid()),
+			nodeSwitches: sum(s.pids, contextSwitches), storeCPU: sum(s.storePIDs, cpu), clientCPU: cpu(b, os.Getpid()),
 		}
 	}
 	run := func() sample {
@@ -114,6 +118,24 @@ func compilerSeconds(b *testing.B, pid int) (seconds float64) {
 		}
 	}
 	return seconds
+}
+
+// contextSwitches returns the voluntary and involuntary context switches of the current threads of a process.
+func contextSwitches(b *testing.B, pid int) (sum float64) {
+	b.Helper()
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
+	require.NoError(b, err)
+	for _, thread := range threads {
+		status, _ := os.ReadFile(thread) // The read fails if the thread has just exited.
+		for line := range strings.Lines(string(status)) {
+			if _, count, ok := strings.Cut(line, "voluntary_ctxt_switches:"); ok {
+				n, err := strconv.ParseFloat(strings.TrimSpace(count), 64)
+				require.NoError(b, err)
+				sum += n
+			}
+		}
+	}
+	return sum
 }
 
 // interleave measures each side once per round, and returns the results by side. Each round starts with another side.

@@ -79,6 +79,23 @@ func startStreamHouse(b *testing.B, with setup) *system {
 	return s
 }
 
+// newSystems returns a function that starts new nodes for a row, so that no topic, group or upload of an earlier row
+// burdens it. With -short, all rows share their nodes to save time.
+func newSystems(b *testing.B, with setup) func(*testing.B) *system {
+	b.Helper()
+	var shared *system
+	if testing.Short() {
+		shared = startStreamHouse(b, with)
+	}
+	return func(b *testing.B) *system {
+		b.Helper()
+		if shared != nil {
+			return shared
+		}
+		return startStreamHouse(b, with)
+	}
+}
+
 // startApacheKafka starts Apache Kafka. That takes too long for a smoke test, so with -short it starts StreamHouse.
 func startApacheKafka(b *testing.B, with setup) *system {
 	b.Helper()
@@ -102,13 +119,19 @@ func (s *system) writers(topic string, opts ...kgo.Opt) writerFactory {
 // the topic and waits until its disk space is free. A system must have only one topic at a time.
 func (s *system) newTopic(b *testing.B) (topic string, remove func()) {
 	b.Helper()
+	return s.newTopicWith(b, systemPartitions)
+}
+
+// newTopicWith is like newTopic with a given number of partitions.
+func (s *system) newTopicWith(b *testing.B, partitions int32) (topic string, remove func()) {
+	b.Helper()
 	topic = topicNames(1)[0]
 	cl := kafkaClient(b, s.addrs, slices.Concat(s.transport, []kgo.Opt{
 		kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.MetadataMinAge(50 * time.Millisecond),
 	})...)
-	createKafkaTopic(b, cl, topic, systemPartitions)
-	dataset{partitions: systemPartitions}.write(b, cl, 0, systemPartitions)
+	createKafkaTopic(b, cl, topic, partitions)
+	dataset{partitions: partitions}.write(b, cl, 0, int64(partitions))
 	return topic, func() {
 		defer cl.Close()
 		deleteKafkaTopic(b, cl, topic)

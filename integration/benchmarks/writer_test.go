@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"sync"
@@ -24,7 +25,7 @@ type writer struct {
 	flush func() error
 	// sync writes one record and waits for its acknowledgement.
 	sync func(value []byte) error
-	// close closes a Kafka producer before the benchmark ends. It is nil for other producers.
+	// close closes a producer of franz-go or the Go client before the benchmark ends. It is nil for other producers.
 	close func()
 
 	options
@@ -44,6 +45,20 @@ type options struct {
 	values [][]byte
 	// timed indicates that each value starts with its scheduled send time.
 	timed bool
+	// keyed gives each timed record a key.
+	keyed bool
+	// linger, if set, replaces the factory's choice.
+	linger time.Duration
+	// topic, if set, is the topic of the Go client's records.
+	topic string
+}
+
+// key returns the key of a record. Scheduled times are distinct, so they spread the records over all partitions.
+func (o *options) key(value []byte) []byte {
+	if !o.keyed {
+		return nil
+	}
+	return value[:8]
 }
 
 // writerFactory creates writers for one cluster.
@@ -138,21 +153,22 @@ func sinceDue(value []byte) float64 {
 	return time.Since(time.Unix(0, int64(binary.BigEndian.Uint64(value)))).Seconds() * 1e3
 }
 
-// goClientWriters returns a factory for writers that use the Go client without lingering.
+// goClientWriters returns a factory for writers that use the Go client, by default without lingering.
 func goClientWriters(c *client.Client) writerFactory {
 	return func(b *testing.B, o options) *writer {
 		b.Helper()
-		p, err := client.NewProducer(c, client.ProducerConfig{Linger: -1, BufferBytes: 2 * o.window * o.recordBytes})
+		p, err := client.NewProducer(c, client.ProducerConfig{Linger: cmp.Or(o.linger, -1), BufferBytes: 2 * o.window * o.recordBytes})
 		require.NoError(b, err)
-		b.Cleanup(func() { _ = p.Close(context.Background()) })
-		w := newWriter(b, o)
+		w, topic := newWriter(b, o), cmp.Or(o.topic, topicName)
+		w.close = func() { _ = p.Close(context.Background()) }
+		b.Cleanup(w.close)
 		callback := func(r *client.Record, err error) { w.done(r.Value, err) }
 		w.produce = func(value []byte) error {
-			return p.Produce(b.Context(), &client.Record{Topic: topicName, Value: value}, callback)
+			return p.Produce(b.Context(), &client.Record{Topic: topic, Key: o.key(value), Value: value}, callback)
 		}
 		w.flush = func() error { return p.Flush(b.Context()) }
 		w.sync = func(value []byte) error {
-			return p.ProduceSync(b.Context(), &client.Record{Topic: topicName, Value: value})
+			return p.ProduceSync(b.Context(), &client.Record{Topic: topic, Value: value})
 		}
 		return w
 	}
@@ -166,14 +182,14 @@ func kafkaWriters(addrs []string, opts ...kgo.Opt) writerFactory {
 			kgo.MaxBufferedRecords(2 * o.window),
 			kgo.UnknownTopicRetries(-1), // A new topic takes time to reach all nodes.
 		}, opts...)
-		if o.timed || o.window == 1 {
-			opts = append(opts, noLinger)
+		if o.timed || o.window == 1 || o.linger > 0 {
+			opts = append(opts, kgo.ProducerLinger(o.linger))
 		}
 		cl := kafkaClient(b, addrs, opts...)
 		w := newWriter(b, o)
 		callback := func(r *kgo.Record, err error) { w.done(r.Value, err) }
 		w.produce = func(value []byte) error {
-			cl.Produce(b.Context(), &kgo.Record{Value: value}, callback)
+			cl.Produce(b.Context(), &kgo.Record{Key: o.key(value), Value: value}, callback)
 			return nil
 		}
 		w.close = cl.Close
