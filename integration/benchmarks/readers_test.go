@@ -35,20 +35,6 @@ func (s *system) newTail(b *testing.B, partitions int32, rate float64) (t *tail,
 	return t, topic
 }
 
-// costOfReaders measures a round with new readers, and subtracts the CPU time of a round without any. It closes the
-// readers, because they would also use CPU time during the rounds of the other side. follow adds them, given the number
-// of records that the writer has written.
-func (t *tail) costOfReaders(b *testing.B, follow func(written int64)) sample {
-	b.Helper()
-	without := t.round(b)
-	follow(t.writers[0].acked.Load())
-	defer t.closeReaders()
-	m := t.round(b)
-	m[nodeCPU] -= without[nodeCPU]
-	m[clientCPU] -= without[clientCPU]
-	return m
-}
-
 // streamConsumer is one call of ConsumeStream.
 type streamConsumer struct {
 	stream streamhousev1.StreamHouseService_ConsumeStreamClient
@@ -82,13 +68,15 @@ func compareStreamReaders(b *testing.B, s *system) {
 	leader := leaders(s.cluster, s.cluster.Topic(topic))[0]
 	through := func(n *harness.Node) func() sample {
 		return func() sample {
-			return t.costOfReaders(b, func(written int64) {
-				streams := make([]consumer, readers)
-				for i := range streams {
-					streams[i] = openStream(b, n, topic, written) // A new topic has one record, so this is the last offset.
-				}
-				t.follow(b, 1, streams...)
-			})
+			withoutReaders, streams := t.round(b), make([]consumer, readers)
+			for i := range streams {
+				streams[i] = openStream(b, n, topic, t.writers[0].acked.Load()) // A new topic has one record, so this is the last offset.
+			}
+			t.follow(b, 1, streams...)
+			defer t.closeReaders()
+			m := t.round(b)
+			m[nodeCPU] -= withoutReaders[nodeCPU]
+			return m
 		}
 	}
 	sides := interleave(b, readerRounds, through(s.cluster.Others(leader)[0]), through(leader))
@@ -106,11 +94,14 @@ func compareWideConsumers(b *testing.B, first, second *system) {
 	side := func(s *system, partitions int32) func() sample {
 		partitions = fullOrShort(partitions, partitions/100)
 		t, topic := s.newTail(b, partitions, rate)
-		cfg := client.ConsumerConfig{Topics: []string{topic}}
 		return func() sample {
-			return t.costOfReaders(b, func(written int64) {
-				t.follow(b, int(partitions)+int(written), newGoConsumer(b, s.cluster.Client(client.Config{}), cfg))
-			})
+			p, written := startConsumerProcess(b, s.cluster, topic), t.writers[0].acked.Load()
+			defer t.closeReaders() // An idle consumer would burden the rounds of the other side.
+			t.follow(b, int(partitions)+int(written), p)
+			before := cpuClock(b, p.cmd.Process.Pid)
+			m := t.round(b)
+			m[clientCPU] = float64(cpuClock(b, p.cmd.Process.Pid)-before) / float64(t.writers[0].acked.Load()-written)
+			return m
 		}
 	}
 	sides := interleave(b, readerRounds, side(first, 10_000), side(second, 1000))

@@ -132,6 +132,9 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	if description := os.Getenv(envConsumer); description != "" {
+		panic(runConsumer(description)) // The parent benchmark kills a consumer that has not failed.
+	}
 	harness.Main(m)
 	report.Lock()
 	defer report.Unlock()
