@@ -116,7 +116,17 @@ func TestRevocationClosesStreams(t *testing.T) {
 			require.NoError(t, err)
 			_, err = reads.Recv()
 			require.NoError(t, err)
+			cursors, err := conn.ConsumePartitions(ctx)
+			require.NoError(t, err)
+			require.NoError(t, cursors.Send(&streamhousev1.ConsumePartitionsRequest{Open: []*streamhousev1.Cursor{{Id: 1, Topic: "logs"}}}))
+			_, err = cursors.Recv()
+			require.NoError(t, err)
 			streamChecks = append(streamChecks, func() {
+				for err == nil {
+					_, err = cursors.Recv()
+				}
+				require.Equal(t, step.code, status.Code(err), "%s: %v", step.name, err)
+				err = nil
 				for err == nil {
 					_, err = reads.Recv()
 				}

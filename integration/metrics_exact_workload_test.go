@@ -312,7 +312,31 @@ func (w *workload) consume() {
 		require.NoError(w.t, err)
 		w.countServed("orders", "", len(res.GetRecords()))
 	}
+	w.consumePartitions()
 	w.consumeInvalid()
+}
+
+// consumePartitions reads one partition to its end on a stream whose other cursor fails.
+func (w *workload) consumePartitions() {
+	ctx, cancel := context.WithCancel(callContext(w.t))
+	defer cancel()
+	s, err := w.follower.ConsumePartitions(ctx)
+	require.NoError(w.t, err)
+	require.NoError(w.t, s.Send(&streamhousev1.ConsumePartitionsRequest{
+		Options: &streamhousev1.ConsumePartitionsOptions{Group: "billing"},
+		Open:    []*streamhousev1.Cursor{{Id: 1, Topic: "orders", Partition: 1}, {Id: 2, Topic: "orders", Offset: 1 << 40}},
+	}))
+	for atEnd, failed := false, false; !atEnd || !failed; {
+		res, err := s.Recv()
+		require.NoError(w.t, err)
+		if res.GetError() != nil {
+			failed = true
+			w.consumeErrors[`topic="orders",consumer_group="billing",error_type="out_of_range"`]++
+			continue
+		}
+		atEnd = res.GetNextOffset() == res.GetHighWatermark()
+		w.countServed("orders", "billing", len(res.GetRecords()))
+	}
 }
 
 func (w *workload) consumeInvalid() {

@@ -58,6 +58,16 @@ func TestSlowClientsUseBoundedMemory(t *testing.T) {
 		})
 		require.Less(t, growthMiB, slowClientLimitMiB, "memory growth in MiB")
 	})
+	t.Run("unread cursors", func(t *testing.T) {
+		growthMiB := memoryGrowthMiB(t, n, func(ctx context.Context) {
+			s, err := harness.Dial(t, n.GRPCAddr, c.Credentials()).ConsumePartitions(ctx)
+			require.NoError(t, err)
+			// The node may have rejected the stream already.
+			_ = s.Send(&streamhousev1.ConsumePartitionsRequest{Open: []*streamhousev1.Cursor{{Id: 1, Topic: "t", MaxBytes: 8 << 20}}})
+			<-ctx.Done()
+		})
+		require.Less(t, growthMiB, slowClientLimitMiB, "memory growth in MiB")
+	})
 	_, err := n.Produce(t.Context(), &streamhousev1.ProduceRequest{Topic: "t", Record: &streamhousev1.Record{Value: value}})
 	require.NoError(t, err)
 }
