@@ -49,7 +49,7 @@ func NewLogger(w io.Writer, format, level, nodeID string) (*Logger, error) {
 	default:
 		return nil, fmt.Errorf("log format %q: must be text or json", format)
 	}
-	sampling := newHandler(h, nodeID)
+	sampling := newHandler(h, minLevel, nodeID)
 	return &Logger{Logger: slog.New(sampling), Level: minLevel, handler: sampling, halfReserved: sampling, reserved: sampling}, nil
 }
 
@@ -152,6 +152,9 @@ func withoutReserved(r slog.Record) slog.Record {
 
 // handler adds the logger name, the node id and the trace context to every line, and samples repeated lines.
 type handler struct {
+	// level is the level of plain. Every request checks it, and asking plain would cost three more cache misses.
+	level *slog.LevelVar
+
 	plain   slog.Handler // without the bound fields
 	full    slog.Handler // with the bound fields
 	nodeID  string
@@ -165,8 +168,8 @@ type handler struct {
 
 var _ slog.Handler = (*handler)(nil)
 
-func newHandler(plain slog.Handler, nodeID string) *handler {
-	h := &handler{plain: plain, nodeID: nodeID, name: defaultName, sampler: newSampler()}
+func newHandler(plain slog.Handler, level *slog.LevelVar, nodeID string) *handler {
+	h := &handler{level: level, plain: plain, nodeID: nodeID, name: defaultName, sampler: newSampler()}
 	h.bind()
 	return h
 }
@@ -178,8 +181,8 @@ func (h *handler) bind() {
 }
 
 // Enabled implements slog.Handler.
-func (h *handler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.sampler == nil || h.plain.Enabled(ctx, level)
+func (h *handler) Enabled(_ context.Context, level slog.Level) bool {
+	return h.sampler == nil || level >= h.level.Level()
 }
 
 // Handle implements slog.Handler.

@@ -2,7 +2,7 @@ package observability
 
 import (
 	"fmt"
-	"slices"
+	"strings"
 	"time"
 
 	metrics "github.com/hashicorp/go-metrics/compat"
@@ -15,72 +15,57 @@ import (
 // raftSink forwards selected hashicorp/raft metrics to Prometheus. It drops the rest, because the library puts peer ids
 // into metric names, which makes their number unbounded. The library does not identify the Raft group, so each metric
 // aggregates all Raft groups in the process.
+//
+// The library reports about twenty metrics for each log entry, and the CPU's caches are cold by the next one. The sink
+// therefore finds a metric with a switch, which compares the name with constants in the code, and embeds its timers. A
+// table would cost several cache misses for each metric.
 type raftSink struct {
-	slots   [raftSlots]*raftMetric // indexed by raftSlot
-	commits *timer
-}
+	commit, leaderStore, followerStore, appendEntries, requestVote, installSnapshot timer
+	applyBatch, snapshotCapture, snapshot, compact, lastContact                     timer
 
-// raftMetric is the destination of one library metric. Either counter or observer is set.
-type raftMetric struct {
-	name     []string // the library's key
-	counter  prometheus.Counter
-	observer prometheus.Observer
-	factor   float64 // converts the library's unit to the base unit
+	fsmBusy               prometheus.Observer
+	transitions, timeouts *prometheus.CounterVec
 }
 
 var _ metrics.MetricSink = (*raftSink)(nil)
 
-// raftCommit names the histogram that gets exemplars.
-const raftCommit = "commit"
-
-// raftTimers lists the library's timers, which it reports in milliseconds. The keys are string literals, so they share
-// memory with the library's keys and compare quickly.
-var raftTimers = []struct {
-	key        []string
-	name, help string
-}{
-	{[]string{"raft", "commitTime"}, raftCommit, "Time from the leader accepting an entry until the entry is committed."},
-	{[]string{"raft", "log", "writeLeader"}, "leader_store", "Time spent writing entries to the leader's log."},
-	{[]string{"raft", "log", "writeFollower"}, "follower_store", "Time spent writing entries to a follower's log."},
-	{[]string{"raft", "rpc", "appendEntries"}, "append_entries", "Time spent by a follower handling an AppendEntries request."},
-	{[]string{"raft", "rpc", "requestVote"}, "request_vote", "Time spent handling a RequestVote request."},
-	{[]string{"raft", "rpc", "installSnapshot"}, "install_snapshot", "Time spent by a follower installing a snapshot from the leader."},
-	{[]string{"raft", "fsm", "applyBatch"}, "apply_batch", "Time spent applying a batch of entries to the state machine."},
-	{[]string{"raft", "fsm", "snapshot"}, "snapshot_capture", "Time spent capturing a snapshot of the state machine."},
-	{[]string{"raft", "snapshot", "takeSnapshot"}, "snapshot", "Total time spent taking a snapshot."},
-	{[]string{"raft", "compactLogs"}, "compact", "Time spent truncating the log after a snapshot."},
-	{[]string{"raft", "leader", "lastContact"}, "leader_last_contact", "Time since the leader last had contact with each voter, including voters that are down."},
-}
-
 func newRaftSink(reg prometheus.Registerer) *raftSink {
 	s := &raftSink{}
-	for _, t := range raftTimers {
-		h := &timer{desc: prometheus.NewDesc("streamhouse_raft_"+t.name+"_seconds", t.help, nil, nil), created: time.Now()}
-		s.add(t.key, &raftMetric{observer: h, factor: 1e-3})
-		reg.MustRegister(h)
-		if t.name == raftCommit {
-			s.commits = h
-		}
+	add := func(t *timer, name, help string) {
+		t.desc, t.created = prometheus.NewDesc("streamhouse_raft_"+name+"_seconds", help, nil, nil), time.Now()
+		reg.MustRegister(t)
 	}
+	add(&s.commit, "commit", "Time from the leader accepting an entry until the entry is committed.")
+	add(&s.leaderStore, "leader_store", "Time spent writing entries to the leader's log.")
+	add(&s.followerStore, "follower_store", "Time spent writing entries to a follower's log.")
+	add(&s.appendEntries, "append_entries", "Time spent by a follower handling an AppendEntries request.")
+	add(&s.requestVote, "request_vote", "Time spent handling a RequestVote request.")
+	add(&s.installSnapshot, "install_snapshot", "Time spent by a follower installing a snapshot from the leader.")
+	add(&s.applyBatch, "apply_batch", "Time spent applying a batch of entries to the state machine.")
+	add(&s.snapshotCapture, "snapshot_capture", "Time spent capturing a snapshot of the state machine.")
+	add(&s.snapshot, "snapshot", "Total time spent taking a snapshot.")
+	add(&s.compact, "compact", "Time spent truncating the log after a snapshot.")
+	add(&s.lastContact, "leader_last_contact", "Time since the leader last had contact with each voter, including voters that are down.")
 	factory := promauto.With(reg)
-	s.add([]string{"raft", "thread", "fsm", "saturation"}, &raftMetric{factor: 1, observer: factory.NewHistogram(prometheus.HistogramOpts{
+	s.fsmBusy = factory.NewHistogram(prometheus.HistogramOpts{
 		Name:    "streamhouse_raft_fsm_busy_ratio",
 		Help:    "Fraction of time that the state machine goroutine is busy.",
 		Buckets: []float64{0.1, 0.25, 0.5, 0.75, 0.9, 0.99},
-	})})
-	states := factory.NewCounterVec(prometheus.CounterOpts{
+	})
+	s.transitions = factory.NewCounterVec(prometheus.CounterOpts{
 		Name: "streamhouse_raft_transitions_total",
 		Help: "Total number of transitions of this node's replicas to the follower, candidate or leader state.",
 	}, []string{"state"})
 	for _, state := range []string{"follower", "candidate", "leader"} {
-		s.add([]string{"raft", "state", state}, &raftMetric{counter: states.WithLabelValues(state)})
+		s.transitions.WithLabelValues(state)
 	}
-	timeouts := factory.NewCounterVec(prometheus.CounterOpts{
+	s.timeouts = factory.NewCounterVec(prometheus.CounterOpts{
 		Name: "streamhouse_raft_timeouts_total",
 		Help: "Total number of heartbeat timeouts on followers and lease timeouts on leaders.",
 	}, []string{"kind"})
-	s.add([]string{"raft", "transition", "heartbeat_timeout"}, &raftMetric{counter: timeouts.WithLabelValues("heartbeat")})
-	s.add([]string{"raft", "transition", "leader_lease_timeout"}, &raftMetric{counter: timeouts.WithLabelValues("leader_lease")})
+	for _, kind := range []string{"heartbeat", "leader_lease"} {
+		s.timeouts.WithLabelValues(kind)
+	}
 	return s
 }
 
@@ -98,44 +83,50 @@ func BridgeRaftMetrics(reg prometheus.Registerer) error {
 	return nil
 }
 
-// raftSlots is large enough to give every name its own slot.
-const raftSlots = 64
-
-// raftSlot returns a metric's index in raftSink.slots, which is a hash of the last part of its name.
-func raftSlot(last string) int {
-	if last == "" {
-		return 0
-	}
-	return (13*len(last) + int(last[0])) % raftSlots
-}
-
-func (s *raftSink) add(name []string, m *raftMetric) {
-	slot := &s.slots[raftSlot(name[len(name)-1])]
-	if *slot != nil {
-		panic(fmt.Sprintf("metrics %v and %v hash to the same slot; change the factor in raftSlot", (*slot).name, name))
-	}
-	m.name = name
-	*slot = m
-}
-
-// find returns the metric with the given name, or nil. The library reports about twenty metrics per log entry, most of
-// which are dropped. A map lookup would dominate the cost, because the map is evicted from the CPU caches between
-// entries.
-func (s *raftSink) find(parts []string) *raftMetric {
-	if len(parts) == 0 {
+// timerOf returns the timer with the given name, or nil.
+func (s *raftSink) timerOf(parts []string) *timer {
+	if len(parts) != 2 && len(parts) != 3 {
 		return nil
 	}
-	m := s.slots[raftSlot(parts[len(parts)-1])]
-	if m == nil || !slices.Equal(m.name, parts) {
-		return nil
+	switch parts[len(parts)-1] {
+	case "commitTime":
+		return &s.commit
+	case "writeLeader":
+		return &s.leaderStore
+	case "writeFollower":
+		return &s.followerStore
+	case "appendEntries":
+		return &s.appendEntries
+	case "requestVote":
+		return &s.requestVote
+	case "installSnapshot":
+		if parts[1] == "rpc" { // The leader reports the same name under "replication".
+			return &s.installSnapshot
+		}
+	case "applyBatch":
+		return &s.applyBatch
+	case "snapshot":
+		return &s.snapshotCapture
+	case "takeSnapshot":
+		return &s.snapshot
+	case "compactLogs":
+		return &s.compact
+	case "lastContact":
+		return &s.lastContact
 	}
-	return m
+	return nil
 }
 
 // IncrCounter increments the counter with the given name, if it is exported.
 func (s *raftSink) IncrCounter(parts []string, val float32) {
-	if m := s.find(parts); m != nil && m.counter != nil && val >= 0 {
-		m.counter.Add(float64(val))
+	if len(parts) != 3 || val < 0 {
+		return
+	}
+	switch name := parts[2]; name {
+	case "follower", "candidate", "leader":
+		s.transitions.WithLabelValues(name).Add(float64(val))
+	case "heartbeat_timeout", "leader_lease_timeout":
+		s.timeouts.WithLabelValues(strings.TrimSuffix(name, "_timeout")).Add(float64(val))
 	}
 }
 
@@ -146,8 +137,10 @@ func (s *raftSink) IncrCounterWithLabels(parts []string, val float32, _ []metric
 
 // AddSample records an observation for the histogram with the given name, if it is exported.
 func (s *raftSink) AddSample(parts []string, val float32) {
-	if m := s.find(parts); m != nil && m.observer != nil {
-		m.observer.Observe(float64(val) * m.factor)
+	if t := s.timerOf(parts); t != nil {
+		t.Observe(float64(val) * 1e-3) // The library reports milliseconds.
+	} else if len(parts) == 4 && parts[3] == "saturation" && parts[2] == "fsm" {
+		s.fsmBusy.Observe(float64(val))
 	}
 }
 
@@ -155,7 +148,7 @@ func (s *raftSink) AddSample(parts []string, val float32) {
 // traced commit, and only adds an exemplar to the commit histogram.
 func (s *raftSink) AddSampleWithLabels(parts []string, val float32, labels []metrics.Label) {
 	if len(parts) == 1 && parts[0] == tracing.CommitKey && len(labels) == 1 {
-		s.commits.addExemplar(float64(val), labels[0].Value)
+		s.commit.addExemplar(float64(val), labels[0].Value)
 		return
 	}
 	s.AddSample(parts, val)

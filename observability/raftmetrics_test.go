@@ -70,3 +70,30 @@ streamhouse_raft_transitions_total{state="leader"} 1
 		metrics.MeasureSinceWithLabels(rpc, time.Now(), labels)
 	}), "the metrics reported for every entry must not allocate")
 }
+
+func TestEveryRaftTimerHasItsKey(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	s := newRaftSink(reg)
+	want := make(map[string]float64)
+	for key, name := range map[string]string{
+		"raft.commitTime": "commit", "raft.log.writeLeader": "leader_store", "raft.log.writeFollower": "follower_store",
+		"raft.rpc.appendEntries": "append_entries", "raft.rpc.requestVote": "request_vote", "raft.rpc.installSnapshot": "install_snapshot",
+		"raft.fsm.applyBatch": "apply_batch", "raft.fsm.snapshot": "snapshot_capture", "raft.snapshot.takeSnapshot": "snapshot",
+		"raft.compactLogs": "compact", "raft.leader.lastContact": "leader_last_contact",
+	} {
+		seconds := float32(len(want) + 1)
+		want["streamhouse_raft_"+name+"_seconds"] = float64(seconds)
+		s.AddSample(strings.Split(key, "."), 1000*seconds)
+	}
+	s.AddSample([]string{"raft", "replication", "installSnapshot"}, 1000)
+	s.AddSample([]string{"raft", "thread", "main", "saturation"}, 1)
+	families, err := reg.Gather()
+	require.NoError(t, err)
+	got := make(map[string]float64)
+	for _, f := range families {
+		if sum := f.GetMetric()[0].GetHistogram().GetSampleSum(); sum > 0 {
+			got[f.GetName()] = sum
+		}
+	}
+	require.InDeltaMapValues(t, want, got, 1e-6)
+}

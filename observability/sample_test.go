@@ -37,7 +37,9 @@ func (l *lockedBuffer) String() string {
 
 func TestSampling(t *testing.T) {
 	var b bytes.Buffer
-	h := newHandler(slog.NewTextHandler(&b, &slog.HandlerOptions{Level: slog.LevelDebug}), "n1")
+	level := new(slog.LevelVar)
+	level.Set(slog.LevelDebug)
+	h := newHandler(slog.NewTextHandler(&b, nil), level, "n1")
 	l := slog.New(h)
 	lines := func() int { n := strings.Count(b.String(), "\n"); b.Reset(); return n }
 	for range 100 {
@@ -94,7 +96,7 @@ func TestDroppedLinesAreCounted(t *testing.T) {
 // Distinct messages use bounded memory and log volume, and every line is either written or counted.
 func TestSamplingIsBounded(t *testing.T) {
 	var b bytes.Buffer
-	h := newHandler(slog.NewJSONHandler(&b, nil), "n1")
+	h := newHandler(slog.NewJSONHandler(&b, nil), new(slog.LevelVar), "n1")
 	l := slog.New(h)
 	const lines = 20 * maxKinds
 	for i := range lines {
