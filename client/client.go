@@ -7,11 +7,13 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
@@ -23,16 +25,18 @@ import (
 // Client holds the connections to a cluster and a cache of topic metadata. Its producers, consumers and admins share
 // both. It is safe for concurrent use.
 type Client struct {
-	cfg     Config
-	creds   []grpc.DialOption
-	cluster *expectedCluster
-	metrics *metrics
+	cfg       Config
+	transport credentials.TransportCredentials
+	token     grpc.DialOption
+	cluster   *expectedCluster
+	metrics   *metrics
 	// ctx is canceled by Close. It is the parent context of all background work.
 	ctx    context.Context //nolint:containedctx // scoped to the client, not to a request
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // background goroutines
 
 	conditionalProducers producerPool
+	metadataVersion      atomic.Uint64 // counts the updates of topics and leaders
 
 	mu           sync.Mutex
 	closed       bool
@@ -68,14 +72,14 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client config: token: %w", err)
 	}
-	creds := []grpc.DialOption{grpc.WithTransportCredentials(transport), token}
 	m, err := newMetrics(cfg.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("client metrics: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Client{
-		cfg: cfg, creds: creds, metrics: m, ctx: ctx, cancel: cancel, conns: make(map[string]*conn), addrs: make(map[string]string),
+		cfg: cfg, transport: transport, token: token, metrics: m, ctx: ctx, cancel: cancel,
+		conns: make(map[string]*conn), addrs: make(map[string]string),
 		topics: make(map[string]*topicMeta), leaders: make(map[uint32]string), refreshes: make(map[string]*refreshCall),
 		listed: make(map[string]bool), evictedAt: time.Now(), cluster: newExpectedCluster(cfg.ClusterID),
 	}
@@ -126,7 +130,7 @@ func (c *Client) standbyConnLocked(addr string) (*conn, error) {
 	if n, ok := c.conns[addr]; ok {
 		return n, nil
 	}
-	n, err := newConn(addr, c.cfg, c.creds, c.cluster)
+	n, err := newConn(addr, c.cfg, c.transport, c.token, c.cluster)
 	if err != nil {
 		return nil, err
 	}

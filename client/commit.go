@@ -32,9 +32,7 @@ type Committed struct {
 // and retries, so ErrFencedMember and ErrUnknownMember are returned only if the commit times out.
 func (r *Consumer) Commit(ctx context.Context) error {
 	r.mu.Lock()
-	for _, p := range r.partitions {
-		p.processed = p.position
-	}
+	r.markAllProcessedLocked()
 	r.mu.Unlock()
 	if err := r.commitProcessed(ctx); err != nil {
 		return err
@@ -114,10 +112,7 @@ func (r *Consumer) CommitOffsets(ctx context.Context, offsets map[TopicPartition
 // Committed returns the group's committed offsets for the given partitions, which may belong to different topics.
 // Partitions without a committed offset are omitted.
 func (r *Consumer) Committed(ctx context.Context, tps ...TopicPartition) (map[TopicPartition]Committed, error) {
-	byTopic := make(map[string][]int32)
-	for _, tp := range tps {
-		byTopic[tp.Topic] = append(byTopic[tp.Topic], tp.Partition)
-	}
+	byTopic := numbersByTopic(tps)
 	out := make(map[TopicPartition]Committed, len(tps))
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		committed, err := NewAdmin(r.c).CommittedOffsets(ctx, r.cfg.Group, topic, byTopic[topic]...)
@@ -162,10 +157,8 @@ func (r *Consumer) commitProcessed(ctx context.Context) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		owned := make(map[*partition]Committed)
-		for _, p := range r.partitions {
-			if p.processed != unknownOffset && p.processed != p.committed {
-				owned[p] = Committed{Offset: p.processed}
-			}
+		for p := range r.uncommitted.all() {
+			owned[p] = Committed{Offset: p.processed}
 		}
 		return owned
 	})
@@ -227,6 +220,7 @@ func (r *Consumer) commitTopic(ctx context.Context, topic string, parts []*parti
 			defer r.mu.Unlock()
 			for _, p := range parts {
 				p.committed = owned[p].Offset
+				r.trackUncommittedLocked(p)
 			}
 			return nil
 		case !errors.Is(err, ErrFencedMember) && !errors.Is(err, ErrUnknownMember):

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -30,7 +31,7 @@ import (
 // record, regardless of the record's size.
 const maxMessageBytes = 64 << 20
 
-// The flow control windows are large enough for a response of largeFetchBytes. With gRPC's default windows, which start
+// The flow control windows are large enough for the credit of a partition. With gRPC's default windows, which start
 // at 64 KiB, fetches over TLS are slower.
 const (
 	streamWindowBytes = 2 * largeFetchBytes
@@ -59,6 +60,8 @@ type conn struct {
 	unfit atomic.Bool
 	// responded is set once a request has succeeded.
 	responded atomic.Bool
+	// receivedBytes counts the bytes that have arrived from the node, for all RPCs.
+	receivedBytes atomic.Uint64
 
 	mu      sync.Mutex
 	dialErr error    // error of the last dial, or nil; guarded by mu
@@ -71,11 +74,14 @@ type conn struct {
 	foreignUntil, lastForeignWarning time.Time
 }
 
-func newConn(addr string, cfg Config, creds []grpc.DialOption, cluster *expectedCluster) (*conn, error) {
+func newConn(
+	addr string, cfg Config, transport credentials.TransportCredentials, token grpc.DialOption, cluster *expectedCluster,
+) (*conn, error) {
 	n := &conn{addr: addr, connect: cfg.Dial, hasTokenFile: cfg.TokenFile != "", cluster: cluster, log: cfg.Logger}
 	n.clientID = url.PathEscape(cfg.ClientID)
 	opts := []grpc.DialOption{
 		grpc.WithContextDialer(n.dial), grpc.WithUserAgent(userAgent()),
+		grpc.WithTransportCredentials(countingCredentials{transport, &n.receivedBytes}), token,
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: firstBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxBackoff},
 			MinConnectTimeout: cfg.DialTimeout,
@@ -90,7 +96,7 @@ func newConn(addr string, cfg Config, creds []grpc.DialOption, cluster *expected
 		opts = append(opts, grpc.WithStatsHandler(
 			tracing.ClientHandler(cfg.TracerProvider, cfg.Propagator, streamhousev1.StreamHouseService_ProduceStream_FullMethodName)))
 	}
-	cc, err := grpc.NewClient("passthrough:///"+addr, slices.Concat(opts, creds, protocodec.DialOptions())...)
+	cc, err := grpc.NewClient("passthrough:///"+addr, slices.Concat(opts, protocodec.DialOptions())...)
 	n.grpc = cc
 	return n, err
 }

@@ -21,22 +21,30 @@ type Consumer struct {
 	cfg        ConsumerConfig
 	ctx        context.Context //nolint:containedctx // stops the background goroutines
 	cancel     context.CancelFunc
-	wg         sync.WaitGroup // fetchers, heartbeats and commits
+	wg         sync.WaitGroup // rounds, feeds, heartbeats and commits
 	pollLock   chan struct{}  // held while Poll or Close runs
 	commitLock chan struct{}  // held during a commit, to keep commits in order
 
 	mu              sync.Mutex
 	closed          bool
 	partitions      map[TopicPartition]*partition
-	ring            []*partition // all partitions, in the round-robin order in which Poll drains them
-	lastOwnershipID uint64       // ownership ID of the most recently added partition
-	prefetchedBytes int          // bytes of prefetched batches
-	errs            []error      // errors waiting to be returned by Poll
-	member          *membership  // nil unless the consumer is a group member
-	lastPoll        time.Time    // when the last Poll returned
+	rounds          map[round][]*cursor // the cursors that wait for each round
+	feeds           map[*conn]*feed
+	lastOwnershipID uint64      // ownership ID of the most recently added partition
+	prefetchedBytes int         // bytes of prefetched batches
+	errs            []error     // errors waiting to be returned by Poll
+	member          *membership // nil unless the consumer is a group member
+	lastPoll        time.Time   // when the last Poll returned
 	polling         bool
 	discovering     bool // the discover goroutine has started
 	autoCommitting  bool // the autoCommit goroutine has started
+
+	// These subsets of partitions let Poll and Commit visit only the partitions for which they have work.
+	added       orderedSet[*partition] // not started yet
+	ready       orderedSet[*partition] // with prefetched records, in the order in which Poll drains them
+	advanced    orderedSet[*partition] // whose position has changed since it was last marked as processed
+	uncommitted orderedSet[*partition] // whose processed offset is not the committed one
+	stopped     orderedSet[*partition] // with a failure
 }
 
 // NewConsumer returns a consumer, or an error if cfg is invalid. The consumer starts fetching, and joins its group, on
@@ -49,13 +57,15 @@ func NewConsumer(c *Client, cfg ConsumerConfig) (*Consumer, error) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	r := &Consumer{
 		c: c, cfg: cfg, ctx: ctx, cancel: cancel, wakeup: newWakeup(), pollLock: make(chan struct{}, 1), commitLock: make(chan struct{}, 1),
-		partitions: make(map[TopicPartition]*partition), lastPoll: time.Now(),
+		partitions: make(map[TopicPartition]*partition), rounds: make(map[round][]*cursor), feeds: make(map[*conn]*feed), lastPoll: time.Now(),
 	}
 	if cfg.joinsGroup() {
 		r.member = newMembership()
 	}
 	for _, tp := range cfg.Partitions {
-		r.addLocked(tp)
+		if r.partitions[tp] == nil {
+			r.addLocked(tp)
+		}
 	}
 	return r, nil
 }
@@ -85,7 +95,7 @@ func (r *Consumer) Poll(ctx context.Context) ([]Record, error) {
 		return nil, err
 	}
 	defer func() { <-r.pollLock }()
-	if err := r.beginPoll(); err != nil { //nolint:contextcheck // fetchers outlive the Poll
+	if err := r.beginPoll(); err != nil { //nolint:contextcheck // fetching outlives the Poll
 		return nil, err
 	}
 	defer r.endPoll()
@@ -129,10 +139,8 @@ func (r *Consumer) beginPoll() error {
 		return ErrClosed
 	}
 	r.polling = true
-	for _, p := range r.partitions {
-		p.processed = p.position
-		r.startLocked(p)
-	}
+	r.markAllProcessedLocked()
+	r.startAddedLocked()
 	if m := r.member; m != nil {
 		m.resumeLocked()
 		if !m.started {
@@ -167,52 +175,10 @@ func (r *Consumer) next() ([]Record, error) {
 	if err := r.popErrorLocked(); err != nil {
 		return nil, err
 	}
-	var out []Record
-	budget := pollBudget{limit: r.cfg.MaxPollBytes}
-	for range len(r.ring) {
-		p := r.ring[0]
-		r.ring = append(r.ring[1:], p)
-		if p.paused || p.revoked {
-			continue
-		}
-		var err error
-		if out, err = r.drainLocked(p, out, &budget); err != nil {
-			r.failLocked(p, err)
-		}
-		if len(out) >= r.cfg.MaxPollRecords || budget.full {
-			break
-		}
+	if out := r.takeRecordsLocked(); len(out) > 0 {
+		return out, nil
 	}
-	if len(out) == 0 {
-		return nil, r.popErrorLocked()
-	}
-	if r.prefetchedBytes < r.cfg.PrefetchBytes {
-		for _, p := range r.ring {
-			p.notify()
-		}
-	}
-	return out, nil
-}
-
-// pollBudget applies MaxPollBytes to one Poll.
-type pollBudget struct {
-	limit, bytes, records int
-	full                  bool // a record did not fit
-}
-
-// take returns how many of the records fit, and adds them to the total. The first record of a Poll always fits.
-func (b *pollBudget) take(records []Record) int {
-	if b.limit == 0 {
-		return len(records)
-	}
-	for i := range records {
-		size := records[i].payloadBytes()
-		if b.full = b.records > 0 && b.bytes+size > b.limit; b.full {
-			return i
-		}
-		b.bytes, b.records = b.bytes+size, b.records+1
-	}
-	return len(records)
+	return nil, r.popErrorLocked()
 }
 
 // popErrorLocked removes and returns the oldest pending error, or nil if there is none.
@@ -300,9 +266,10 @@ func (r *Consumer) addPartitions(t *topicMeta) {
 	for i := range t.shards {
 		tp := TopicPartition{t.name, int32(i)}
 		if r.partitions[tp] == nil && !r.closed {
-			r.startLocked(r.addLocked(tp))
+			r.addLocked(tp)
 		}
 	}
+	r.startAddedLocked()
 }
 
 // pushError queues an error for Poll to return.

@@ -78,19 +78,18 @@ type ConsumerConfig struct {
 	// Heartbeats are at most 3 s apart. If none succeeds in time, the consumer calls OnLost and rejoins, and Poll
 	// returns no error. The timeout must be longer than a leader election, which can take a few seconds.
 	SessionTimeout time.Duration
-	// FetchBytes is the maximum size of one fetch from a partition, from 1 KiB to 16 MiB. The default is 1 MiB, which
-	// grows to 4 MiB while fetches complete quickly.
-	//
-	// A fetch counts as quick if it returns at least 512 KiB within 250 ms.
+	// FetchBytes is the maximum size of one response for a partition, and limits how much of a partition is fetched ahead
+	// of Poll, from 1 KiB to 16 MiB. The default is 1 MiB for a response, and 4 MiB for a partition.
 	FetchBytes int
-	// FetchMaxWait is how long a node waits for new records before it returns an empty response, from 1 ms to 60 s. The
-	// default is 5 s.
+	// FetchMaxWait is how long a node without new records waits before it shows that it is alive, from 1 ms to 60 s. The
+	// default is 5 s. The consumer checks for a new leader if the node is half a second late, and uses another node after
+	// 5 s.
 	//
-	// The node responds as soon as a record arrives, so a long wait adds no latency.
+	// The node sends a record as soon as it arrives, so a long wait adds no latency.
 	FetchMaxWait time.Duration
 	// PrefetchBytes limits the size of the records fetched ahead of Poll, measured as received over the network.
-	// Fetches in flight do not count toward the limit. They can add up to PrefetchBytes in total or 64 KiB per
-	// partition, whichever is more. The default is 32 MiB.
+	// Responses in flight do not count toward the limit. They can add about PrefetchBytes in total, and one response for
+	// each node. With nodes that are too old for streams, they can add up to 64 KiB per partition. The default is 32 MiB.
 	PrefetchBytes int
 	// OnAssigned, OnRevoked and OnLost are optional rebalance callbacks. They run inside Poll or Close.
 	//

@@ -13,7 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// idleConsumer returns a consumer of one partition whose fetcher has not started.
+// idleConsumer returns a consumer of one partition that it has not started to fetch.
 func idleConsumer(t *testing.T) (*Consumer, *partition) {
 	t.Helper()
 	c, err := New(Config{})
@@ -25,19 +25,15 @@ func idleConsumer(t *testing.T) (*Consumer, *partition) {
 	return r, r.partitions[tp]
 }
 
-// A fetcher may prepare a fetch just as the consumer's last partition is removed.
+// A round may end just as the consumer's last partition is removed.
 func TestRemovedPartitionIsNotFetched(t *testing.T) {
 	r, p := idleConsumer(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	p.stop = cancel
-
-	attempt, _, ok := r.startFetch(ctx, p)
-	require.True(t, ok)
-	attempt.cancel()
+	c := &cursor{p: p}
+	p.started, p.fetchOffset, p.cursor = true, 0, c
 	r.dropAll()
-	require.Empty(t, r.ring)
-	_, _, ok = r.startFetch(ctx, p)
-	require.False(t, ok)
+	require.Empty(t, r.startCursors([]*cursor{c}, &topicMeta{name: "t", shards: []uint32{0}, ids: []uint64{1}}, nil))
+	require.Empty(t, r.feeds)
+	require.Empty(t, r.rounds)
 }
 
 // Records after a corrupt batch are not returned until the application seeks.
@@ -49,8 +45,7 @@ func TestNoRecordsAfterCorruptBatch(t *testing.T) {
 		batch, err := b.Build()
 		require.NoError(t, err)
 		batch.SetBaseOffset(offset)
-		p.batches = append(p.batches, batch)
-		r.addBufferedLocked(p, batch.SizeBytes())
+		r.bufferLocked(p, &streamhousev1.ConsumePartitionsResponse{RecordBatches: batch, NextOffset: offset + 1}, []record.Batch{batch})
 	}
 	p.batches[1][record.HeaderBytes] ^= 0xff
 
@@ -95,37 +90,14 @@ func TestStaleNotFoundIsNotShared(t *testing.T) {
 }
 
 // A slow process may handle an out-of-range response from a stale leader long after the response was sent. The grace
-// period is therefore measured up to the start of the fetch.
+// period is therefore measured up to the start of the cursor.
 func TestDelayedOutOfRangeResponseIsRetried(t *testing.T) {
 	r, p := idleConsumer(t)
 	p.aboveEndSince = time.Now().Add(-time.Minute)
 	err := &Error{Reason: ErrOffsetOutOfRange, Metadata: map[string]string{"log_start_offset": "0", "high_watermark": "5"}}
-	attempt := fetchAttempt{startedAt: p.aboveEndSince.Add(time.Millisecond), offset: 9, generation: p.generation}
-	require.False(t, r.handleOutOfRange(p, attempt, err), "the fetch should be retried")
-	attempt.startedAt = time.Now()
-	require.True(t, r.handleOutOfRange(p, attempt, err))
-}
-
-func TestFetchSizeAdapts(t *testing.T) {
-	r, p := idleConsumer(t)
-	// read simulates a fetch that returns the given number of bytes, or fails if bytes is 0. It returns the fetch's
-	// size limit.
-	read := func(bytes int, took time.Duration) int {
-		attempt, maxBytes, ok := r.startFetch(t.Context(), p)
-		require.True(t, ok)
-		defer attempt.cancel()
-		if attempt.startedAt = time.Now().Add(-took); bytes > 0 {
-			r.handleFetched(p, attempt, &streamhousev1.ConsumeRecordBatchesResponse{RecordBatches: make([]byte, bytes)}, nil)
-		}
-		return maxBytes
-	}
-	const quick = -time.Hour // a negative duration keeps the fetch below fastFetchTime even on a stalled machine
-	require.Equal(t, 1<<20, read(1<<20, quick))
-	require.Equal(t, 4<<20, read(4<<20, time.Second))
-	require.Equal(t, 1<<20, read(100, quick), "after a slow read")
-	require.Equal(t, 1<<20, read(1<<20, quick), "after a small read")
-	require.Equal(t, 4<<20, read(0, quick))
-	require.Equal(t, 1<<20, read(1<<20, quick), "after a failed read")
-	r.cfg.FetchBytes = 2 << 20
-	require.Equal(t, 2<<20, read(1<<20, quick), "FetchBytes overrides the adaptive size")
+	p.fetchOffset = 9
+	c := &cursor{p: p, startedAt: p.aboveEndSince.Add(time.Millisecond)}
+	require.False(t, r.handleOutOfRangeLocked(c, err), "the offset should be retried")
+	c.startedAt = time.Now()
+	require.True(t, r.handleOutOfRangeLocked(c, err))
 }

@@ -1,6 +1,10 @@
 package client
 
-import "context"
+import (
+	"context"
+	"maps"
+	"slices"
+)
 
 // Position returns the offset at which Poll continues in a partition, or -1 if the offset is not known yet. After
 // compaction or a transaction, the next record may have a higher offset. Position returns [ErrNotOwned] if the consumer does not
@@ -60,13 +64,12 @@ func (r *Consumer) setPaused(paused bool, tps []TopicPartition) error {
 	}
 	for _, tp := range tps {
 		p := r.partitions[tp]
-		if paused && !p.paused {
-			r.clearLocked(p)
+		if p.paused == paused {
+			continue
 		}
 		p.paused = paused
-		p.notify()
+		r.clearLocked(p)
 	}
-	r.notify()
 	return nil
 }
 
@@ -92,14 +95,28 @@ func (r *Consumer) Seek(tp TopicPartition, offset int64) error {
 // SeekTo resolves a position, such as [LogStart], [LogEnd] or [AtTime], in each of the given partitions and seeks to
 // it.
 func (r *Consumer) SeekTo(ctx context.Context, at Position, tps ...TopicPartition) error {
-	for _, tp := range tps {
-		offsets, err := NewAdmin(r.c).ListOffsets(ctx, tp.Topic, at.With(r.cfg.Isolation), tp.Partition)
-		if err != nil {
-			return err
-		}
-		if err := r.Seek(tp, offsets[tp.Partition]); err != nil {
-			return err
+	byTopic := numbersByTopic(tps)
+	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
+		for numbers := range slices.Chunk(byTopic[topic], maxOffsetsPerQuery) {
+			offsets, err := NewAdmin(r.c).ListOffsets(ctx, topic, at.With(r.cfg.Isolation), numbers...)
+			if err != nil {
+				return err
+			}
+			for _, number := range numbers {
+				if err := r.Seek(TopicPartition{topic, number}, offsets[number]); err != nil {
+					return err
+				}
+			}
 		}
 	}
 	return nil
+}
+
+// numbersByTopic returns the numbers of the partitions of each topic.
+func numbersByTopic(tps []TopicPartition) map[string][]int32 {
+	byTopic := make(map[string][]int32)
+	for _, tp := range tps {
+		byTopic[tp.Topic] = append(byTopic[tp.Topic], tp.Partition)
+	}
+	return byTopic
 }

@@ -262,8 +262,11 @@ func fromProto(p *streamhousev1.Error) error {
 	if p == nil {
 		return nil
 	}
-	reason := Reason(p.GetReason().Name())
-	return &Error{Code: codes.Code(p.GetCode()), Reason: reason, Message: p.GetMessage(), Metadata: p.GetMetadata()}
+	e := &Error{Code: codes.Code(p.GetCode()), Message: p.GetMessage(), Metadata: p.GetMetadata()}
+	if p.GetReason() != streamhousev1.ErrorReason_ERROR_REASON_UNSPECIFIED {
+		e.Reason = Reason(p.GetReason().Name())
+	}
+	return e
 }
 
 // invalidFieldError returns the same error that a node would return for an invalid field.

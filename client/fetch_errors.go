@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"strconv"
 	"time"
@@ -12,75 +11,78 @@ import (
 // lease expires, which takes 500 ms by default.
 const aboveEndGrace = time.Second
 
-// handleFetchError handles the error of a fetch. It returns false if the fetch should be retried after a backoff, as it
-// should after any transient error.
-func (r *Consumer) handleFetchError(ctx context.Context, p *partition, attempt fetchAttempt, err error) bool {
-	switch {
-	case errors.Is(err, ErrOffsetOutOfRange):
-		return r.handleOutOfRange(p, attempt, err)
-	case errors.Is(err, ErrTopicNotFound), errors.Is(err, ErrPartitionNotFound):
-		return r.handleNotFound(ctx, p, attempt, err)
-	}
-	fatal := errors.Is(err, ErrNoOffset) || errors.Is(err, ErrInvalidField)
+func (r *Consumer) handleErrors(cursors []*cursor, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p.aboveEndSince = time.Time{}
+	for _, c := range cursors {
+		r.handleErrorLocked(c, err)
+	}
+}
+
+// handleErrorLocked closes a cursor that has failed. After most errors, the partition gets a new cursor, which waits for
+// a backoff and avoids the node.
+func (r *Consumer) handleErrorLocked(c *cursor, err error) {
+	if c.isClosed() || r.ctx.Err() != nil {
+		return
+	}
+	p := c.p
+	p.closeCursor()
+	r.c.metrics.fetchErrors.Inc()
+	if !errors.Is(err, ErrOffsetOutOfRange) {
+		p.aboveEndSince = time.Time{}
+	}
 	switch {
-	case attempt.generation != p.generation:
-	case fatal:
+	case errors.Is(err, ErrOffsetOutOfRange):
+		if r.handleOutOfRangeLocked(c, err) {
+			return
+		}
+	case errors.Is(err, ErrNoOffset), errors.Is(err, ErrInvalidField):
 		r.failLocked(p, err)
+		return
+	case isNotFound(err): // The metadata of the next round shows whether the topic is missing, or was recreated.
 	case isPermanent(err): // keep retrying, because another replica may have an intact copy of corrupt data
 		r.reportLocked(p, err)
 	}
-	return fatal
+	var node *conn
+	if c.feed != nil {
+		node = c.feed.node
+	}
+	p.retries = min(p.retries+1, maxCountedRetries)
+	r.addCursorLocked(p, node)
+}
+
+// handleMetadataErrorLocked is like handleErrorLocked, but also reports a missing topic or partition to Poll. The
+// consumer keeps retrying, because the topic may be created again.
+func (r *Consumer) handleMetadataErrorLocked(c *cursor, err error) {
+	if isNotFound(err) {
+		r.reportLocked(c.p, err)
+	}
+	r.handleErrorLocked(c, err)
 }
 
 // isPermanent reports whether a node rejected a request for a reason that is not transient.
 func isPermanent(err error) bool { return reasonOf(err) != "" && !retryable(err, idempotent) }
 
-// handleNotFound handles a missing topic or partition. If the topic was recreated, it restarts the partition. Otherwise
-// it reports the error to Poll and lets the fetcher retry, because the topic may be created again.
-func (r *Consumer) handleNotFound(ctx context.Context, p *partition, attempt fetchAttempt, err error) bool {
-	t, refreshErr := r.c.refresh(ctx, p.Topic)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	p.aboveEndSince = time.Time{}
-	switch {
-	case attempt.generation != p.generation:
-		return true
-	case refreshErr == nil && int(p.Partition) < len(t.ids):
-		// Incarnations and partition IDs come from one counter. A topic whose incarnation is lower than p.id comes from a
-		// lagging node that has not seen the recreated topic yet.
-		replaced := p.id != 0 && p.id != t.ids[p.Partition] && p.id < max(t.incarnation, t.ids[p.Partition])
-		return replaced && r.restartLocked(p) //nolint:contextcheck // the new fetcher outlives this one
-	case refreshErr == nil || errors.Is(refreshErr, ErrTopicNotFound):
-		r.reportLocked(p, err)
-		return false
-	default:
-		return false
-	}
+func isNotFound(err error) bool {
+	return errors.Is(err, ErrTopicNotFound) || errors.Is(err, ErrPartitionNotFound)
 }
 
-// handleOutOfRange applies the Reset policy to an offset that is out of range. It returns false if the fetch should be
-// retried first.
-func (r *Consumer) handleOutOfRange(p *partition, attempt fetchAttempt, err error) bool {
+// handleOutOfRangeLocked applies the Reset policy to an offset that is out of range. It returns false if the offset
+// should be retried first.
+func (r *Consumer) handleOutOfRangeLocked(c *cursor, err error) bool {
 	e, _ := errors.AsType[*Error](err)
 	start, startErr := strconv.ParseInt(e.Metadata["log_start_offset"], 10, 64)
 	end, endErr := strconv.ParseInt(e.Metadata["high_watermark"], 10, 64)
 	if startErr != nil || endErr != nil {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if attempt.generation != p.generation {
-		return true
-	}
+	p := c.p
 	if p.aboveEndSince.IsZero() {
 		p.aboveEndSince = time.Now()
 	}
-	// Measure up to the start of the fetch, not up to now. If this process was paused, the response may have been
+	// Measure up to the start of the cursor, not up to now. If this process was paused, the response may have been
 	// queued for a long time.
-	if attempt.offset > end && attempt.startedAt.Sub(p.aboveEndSince) < aboveEndGrace {
+	if p.fetchOffset > end && c.startedAt.Sub(p.aboveEndSince) < aboveEndGrace {
 		return false
 	}
 	resetTo := start
@@ -92,7 +94,7 @@ func (r *Consumer) handleOutOfRange(p *partition, attempt fetchAttempt, err erro
 		resetTo = end
 	case ResetEarliest:
 	}
-	r.c.cfg.Logger.Warn("offset is out of range; resetting the position", "partition", p.String(), "offset", attempt.offset,
+	r.c.cfg.Logger.Warn("offset is out of range; resetting the position", "partition", p.String(), "offset", p.fetchOffset,
 		"log_start_offset", start, "high_watermark", end, "reset", resetTo)
 	r.seekLocked(p, resetTo)
 	return true

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -45,7 +46,7 @@ func testVirtual(t *testing.T, partitions int32, test func(*testing.T, *fixture)
 	t.Helper()
 	f := startNodes(t)
 	synctest.Test(t, func(t *testing.T) {
-		f.dial = serveInMemory(t, f.nodes[:], func(int) grpc.ServerOption { return grpc.EmptyServerOption{} })
+		f.dial = serveInMemory(t, f.nodes[:])
 		f.connect(t, partitions)
 		test(t, f)
 	})
@@ -54,15 +55,27 @@ func testVirtual(t *testing.T, partitions int32, test func(*testing.T, *fixture)
 func startNodes(t *testing.T) *fixture {
 	t.Helper()
 	c := clienttest.New()
-	return &fixture{cluster: c, nodes: [2]*clienttest.Node{c.Start(t), c.Start(t)}}
+	f := &fixture{cluster: c, nodes: [2]*clienttest.Node{c.Start(t), c.Start(t)}}
+	f.setLegacy(strings.HasPrefix(t.Name(), "TestConsumerOfOlderNodes/"))
+	return f
+}
+
+func (f *fixture) setLegacy(legacy bool) {
+	for _, n := range f.nodes {
+		n.Legacy.Store(legacy)
+	}
 }
 
 // serveInMemory serves the nodes without sockets, because a goroutine that waits for a socket stops the virtual clock.
-func serveInMemory(t *testing.T, nodes []*clienttest.Node, option func(node int) grpc.ServerOption) dialFunc {
+func serveInMemory(t *testing.T, nodes []*clienttest.Node, options ...func(node int) grpc.ServerOption) dialFunc {
 	t.Helper()
 	listeners := make(map[string]*bufconn.Listener)
 	for i, n := range nodes {
-		l, server := bufconn.Listen(1<<20), grpc.NewServer(option(i), grpc.WaitForHandlers(true))
+		serverOptions := []grpc.ServerOption{grpc.WaitForHandlers(true)}
+		for _, option := range options {
+			serverOptions = append(serverOptions, option(i))
+		}
+		l, server := bufconn.Listen(1<<20), grpc.NewServer(serverOptions...)
 		listeners[n.Addr()] = l
 		streamhousev1.RegisterStreamHouseServiceServer(server, n)
 		streamhousev1.RegisterClusterServiceServer(server, n)

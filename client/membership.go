@@ -30,6 +30,7 @@ type membership struct {
 	// SessionTimeout after this time.
 	lastHeartbeat  time.Time
 	assigned       map[TopicPartition]uint64 // IDs of the assigned partitions; 0 if the node sent no ID
+	rebalanceDue   bool                      // the next Poll must compare the partitions with assigned
 	handover       *handover                 // the commit that precedes a revocation, or nil
 	lost           []TopicPartition          // to be passed to OnLost by the next Poll
 	pollExpired    bool                      // the member left because MaxPollInterval expired
@@ -165,11 +166,11 @@ func (r *Consumer) heartbeat() (time.Duration, error) {
 		}
 	}
 	if !maps.Equal(m.assigned, assigned) {
-		m.assigned = assigned
+		m.assigned, m.rebalanceDue = assigned, true
 		r.c.metrics.rebalances.Inc()
 		r.c.cfg.Logger.Info("received a new partition assignment", "group", r.cfg.Group, "member", m.id, "epoch", m.epoch, "partitions", len(assigned))
 	}
-	if r.rebalancePendingLocked() {
+	if m.rebalanceDue = m.rebalanceDue || r.rebalancePendingLocked(); m.rebalanceDue {
 		r.notify()
 	}
 	return m.interval, nil
@@ -285,11 +286,8 @@ func (r *Consumer) dropAll() {
 // leave commits the records that Poll has returned, unless ManualCommit is set, and leaves the group.
 func (r *Consumer) leave(ctx context.Context) error {
 	r.mu.Lock()
-	var owned []*partition
-	for _, p := range r.partitions {
-		p.processed = p.position
-		owned = append(owned, p)
-	}
+	r.markAllProcessedLocked()
+	owned := slices.Collect(maps.Values(r.partitions))
 	r.mu.Unlock()
 	var errs []error
 	if r.cfg.Group != "" && !r.cfg.ManualCommit {

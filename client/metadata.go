@@ -46,18 +46,26 @@ func (c *Client) topic(ctx context.Context, name string) (*topicMeta, error) {
 	return t, nil
 }
 
+// cachedTopic returns the metadata of a topic without waiting, or nil. It refreshes missing or old metadata in the
+// background.
+func (c *Client) cachedTopic(name string) *topicMeta {
+	c.mu.Lock()
+	t := c.topics[name]
+	c.mu.Unlock()
+	if t == nil || time.Since(t.fetchedAt) > c.cfg.MetadataMaxAge {
+		c.startRefresh(name)
+	}
+	return t
+}
+
 // cachedShard returns the shard of a partition without waiting. It refreshes missing or old metadata in the background.
 func (c *Client) cachedShard(tp TopicPartition) (shard uint32, known bool) {
-	c.mu.Lock()
-	t := c.topics[tp.Topic]
-	c.mu.Unlock()
-	if known = t != nil && int(tp.Partition) < len(t.shards); known {
-		shard = t.shards[tp.Partition]
-	}
-	if !known || time.Since(t.fetchedAt) > c.cfg.MetadataMaxAge {
+	t := c.cachedTopic(tp.Topic)
+	if t == nil || int(tp.Partition) >= len(t.shards) {
 		c.startRefresh(tp.Topic)
+		return 0, false
 	}
-	return shard, known
+	return t.shards[tp.Partition], true
 }
 
 // recheckLeaders refreshes the metadata of a topic in the background, at most once per leaderCheckInterval.
@@ -143,6 +151,7 @@ func (c *Client) recordAddrs(nodes []*streamhousev1.NodeAddress) {
 
 // updateMetadataLocked caches a topic and the leaders of its shards.
 func (c *Client) updateMetadataLocked(res *streamhousev1.GetTopicResponse) *topicMeta {
+	c.metadataVersion.Add(1)
 	parts := res.GetTopic().GetPartitions()
 	t := &topicMeta{name: res.GetTopic().GetName(), shards: make([]uint32, len(parts)), ids: make([]uint64, len(parts)), fetchedAt: time.Now()}
 	t.maxRecordBytes, t.maxRequestBytes = int(res.GetMaxRecordBytes()), int(res.GetMaxRequestBytes())

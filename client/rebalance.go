@@ -37,26 +37,29 @@ func (r *Consumer) rebalance(ctx context.Context) error {
 	m := r.member
 	r.checkExpiredLocked()
 	lost, pollExpired := m.lost, m.pollExpired
-	m.lost, m.expiryReported = nil, pollExpired
+	due := m.rebalanceDue
+	m.lost, m.expiryReported, m.rebalanceDue = nil, pollExpired, false
 	r.mu.Unlock()
 	r.runCallback(ctx, r.cfg.OnLost, lost)
 	if pollExpired {
 		return ErrMaxPollInterval
 	}
-	r.releaseRevoked(ctx)
-	r.addAssigned(ctx)
+	if due {
+		r.releaseRevoked(ctx)
+		r.addAssigned(ctx)
+	}
 	return nil
 }
 
 // handover is the offset commit that precedes the release of revoked partitions. It runs in the background, so that it
 // completes even if each Poll is short.
 type handover struct {
-	parts []*partition
-	done  chan struct{} // closed once the commit has succeeded or was rejected
+	parts map[*partition]bool
+	done  bool // the commit has succeeded or was rejected; guarded by Consumer.mu
 }
 
 func (h *handover) covers(parts []*partition) bool {
-	return h != nil && !slices.ContainsFunc(parts, func(p *partition) bool { return !slices.Contains(h.parts, p) })
+	return h != nil && !slices.ContainsFunc(parts, func(p *partition) bool { return !h.parts[p] })
 }
 
 // releaseRevoked releases the partitions that are no longer assigned, once their offsets are committed. While the
@@ -91,8 +94,10 @@ func (r *Consumer) revoke() (revoked []*partition, ready bool) {
 		switch {
 		case p.revoked:
 			revoked = append(revoked, p)
+			p.closeCursor()
 		case wasRevoked: // the partition was assigned to this member again
-			p.notify()
+			r.ready.add(p)
+			r.fetchLocked(p)
 		}
 	}
 	if len(revoked) == 0 {
@@ -103,23 +108,25 @@ func (r *Consumer) revoke() (revoked []*partition, ready bool) {
 		return revoked, true
 	}
 	if !m.handover.covers(revoked) {
-		h := &handover{parts: revoked, done: make(chan struct{})}
+		h := &handover{parts: make(map[*partition]bool, len(revoked))}
+		for _, p := range revoked {
+			h.parts[p] = true
+		}
 		m.handover = h
 		r.wg.Go(func() { r.commitHandover(h) })
 	}
-	select {
-	case <-m.handover.done:
-		return revoked, true
-	default:
-		return revoked, false
-	}
+	return revoked, m.handover.done
 }
 
 // commitHandover retries committing the processed offsets until the commit succeeds, the group rejects it, or the
 // consumer is closed.
 func (r *Consumer) commitHandover(h *handover) {
-	defer r.notify()
-	defer close(h.done)
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		h.done, r.member.rebalanceDue = true, true
+		r.notify()
+	}()
 	for tries := 0; r.ctx.Err() == nil; tries++ {
 		ctx, cancel := context.WithTimeout(r.ctx, r.c.cfg.RequestTimeout)
 		err := r.commitProcessed(ctx)
@@ -168,11 +175,7 @@ func (r *Consumer) addAssigned(ctx context.Context) {
 	r.runCallback(ctx, r.cfg.OnAssigned, topicPartitionsOf(added))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, p := range added {
-		if r.partitions[p.TopicPartition] == p {
-			r.startLocked(p) //nolint:contextcheck // fetchers outlive the Poll
-		}
-	}
+	r.startAddedLocked() //nolint:contextcheck // fetching outlives the Poll
 }
 
 func topicPartitionsOf(list []*partition) []TopicPartition {

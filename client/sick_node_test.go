@@ -16,8 +16,9 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 )
 
-// The client knows only the address of the first node, which becomes sick and loses its leadership.
-func TestClientLeavesSickNode(t *testing.T) {
+// The client knows only the address of the first node, which becomes sick and loses its leadership. The nodes have no
+// streams, so the client learns that from its requests.
+func TestClientLeavesSickOlderNode(t *testing.T) {
 	for name, fault := range map[string]func(context.Context) error{
 		"unfit": func(ctx context.Context) error {
 			return grpc.SetTrailer(ctx, metadata.Pairs(streamhousev1.UnfitTrailer, "true"))
@@ -26,6 +27,7 @@ func TestClientLeavesSickNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := startNodes(t)
+			f.setLegacy(true)
 			synctest.Test(t, func(t *testing.T) {
 				var sick atomic.Bool
 				var requests [2]atomic.Int32

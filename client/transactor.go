@@ -173,9 +173,9 @@ func (t *Transactor) stoppedPartition() error {
 	r := t.consumer
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for tp, p := range r.partitions {
-		if p.failure != nil && !p.revoked {
-			return &PartitionError{tp, p.failure}
+	for p := range r.stopped.all() {
+		if !p.revoked {
+			return &PartitionError{p.TopicPartition, p.failure}
 		}
 	}
 	return nil
@@ -226,7 +226,7 @@ func (t *Transactor) committed(ctx context.Context, partitions map[string][]int3
 	committed := make(map[TopicPartition]Committed)
 	for topic, numbers := range partitions {
 		offsets, err := t.c.getOffsets(ctx, t.consumer.cfg.Group, topic, numbers...)
-		if err != nil && !errors.Is(err, ErrTopicNotFound) && !errors.Is(err, ErrPartitionNotFound) {
+		if err != nil && !isNotFound(err) {
 			return nil, err
 		}
 		for _, o := range offsets {

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 
 	"github.com/streamhouse/streamhouse/client"
 )
@@ -24,13 +23,8 @@ func TestClientForwardsAtFullSpeedUntilItReachesTheLeader(t *testing.T) {
 	f := startNodes(t)
 	synctest.Test(t, func(t *testing.T) {
 		var reachable atomic.Bool
-		var leaderRequests atomic.Int32
-		f.dial = serveInMemory(t, f.nodes[:], func(node int) grpc.ServerOption {
-			return grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-				leaderRequests.Add(int32(node))
-				return handler(ctx, req)
-			})
-		})
+		leaderReads := countReads(f.nodes[1])
+		f.dial = serveInMemory(t, f.nodes[:])
 		dial := func(ctx context.Context, addr string) (net.Conn, error) {
 			if addr != f.nodes[0].Addr() && !reachable.Load() {
 				ours, theirs := net.Pipe()
@@ -61,6 +55,6 @@ func TestClientForwardsAtFullSpeedUntilItReachesTheLeader(t *testing.T) {
 		reachable.Store(true)
 		<-time.After(time.Minute)
 		roundTrips(3)
-		require.Positive(t, leaderRequests.Load())
+		require.Positive(t, leaderReads.Load())
 	})
 }

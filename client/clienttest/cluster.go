@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -100,6 +101,10 @@ type Node struct {
 	c *Cluster
 	// Before runs before each request. It also runs before each write in a stream, with the method name "write". If it
 	// returns an error, the node responds with that error.
+	//
+	// Each read of a partition has the method name "Consume", whichever RPC it is for. A stream of a consumer reads its
+	// partitions one at a time, and checks them for new records every 20 ms. An error fails only that partition, but a hook
+	// that blocks also holds up the stream's other partitions and its heartbeats, as a frozen node would.
 	Before func(method string) error
 	// Appended runs after each write, including a committed transaction. If it returns an error, the node responds with
 	// that error even though the write was stored.
@@ -111,6 +116,12 @@ type Node struct {
 	QuotaTime time.Duration
 	// Clients returns the response to ListClients, because the node does not count its clients.
 	Clients func(*streamhousev1.ListClientsRequest) *streamhousev1.ListClientsResponse
+
+	// Legacy makes the node act as an older release, which has no ConsumePartitions, so that consumers use long polls.
+	// It may change at any time, and affects only new streams.
+	Legacy atomic.Bool
+	// Unfit makes the heartbeats of ConsumePartitions report that the node is sick. It may change at any time.
+	Unfit atomic.Bool
 
 	addr    string
 	server  *grpc.Server
@@ -176,6 +187,17 @@ func (c *Cluster) Move(name string, p int, shard uint32, node int) {
 	t := c.topics[name]
 	t.info = proto.CloneOf(t.info) // a response that is being sent may use the previous value
 	t.info.Partitions[p].Shard, t.info.Partitions[p].Leader = shard, "n"+strconv.Itoa(node+1)
+}
+
+// MoveAll is like [Cluster.Move] for all partitions of the named topic. Initially, each has its own shard.
+func (c *Cluster) MoveAll(name string, shard uint32, node int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.topics[name]
+	t.info = proto.CloneOf(t.info)
+	for _, p := range t.info.GetPartitions() {
+		p.Shard, p.Leader = shard, "n"+strconv.Itoa(node+1)
+	}
 }
 
 // Lead makes a node the leader of partition p of the named topic. Nodes are numbered from 0 in start order.

@@ -9,10 +9,14 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
+
+// readInterval is how long a read waits at the end of a partition.
+const readInterval = 20 * time.Millisecond
 
 // Consume returns records starting at an offset. If there are none, it waits briefly and returns an empty response.
 func (n *Node) Consume(ctx context.Context, r *streamhousev1.ConsumeRequest) (*streamhousev1.ConsumeResponse, error) {
@@ -20,7 +24,7 @@ func (n *Node) Consume(ctx context.Context, r *streamhousev1.ConsumeRequest) (*s
 	if err != nil || len(resp.GetRecords()) > 0 {
 		return resp, err
 	}
-	wait := time.NewTimer(min(r.GetMaxWait().AsDuration(), 20*time.Millisecond))
+	wait := time.NewTimer(min(r.GetMaxWait().AsDuration(), readInterval))
 	defer wait.Stop()
 	select {
 	case <-wait.C:
@@ -37,7 +41,9 @@ func (n *Node) ConsumeRecordBatches(ctx context.Context, r *streamhousev1.Consum
 	if err != nil {
 		return nil, err
 	}
-	resp, err := n.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: r.GetTopic(), Partition: r.GetPartition(), Offset: r.GetOffset(), MaxWait: r.GetMaxWait(), Group: r.GetGroup()})
+	resp, err := n.Consume(ctx, &streamhousev1.ConsumeRequest{
+		Topic: r.GetTopic(), Partition: r.GetPartition(), Offset: r.GetOffset(), MaxWait: r.GetMaxWait(), MaxBytes: r.GetMaxBytes(),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +94,9 @@ func (n *Node) read(r *streamhousev1.ConsumeRequest) (*streamhousev1.ConsumeResp
 	if err != nil {
 		return nil, err
 	}
+	if r.GetPartition() < 0 || int(r.GetPartition()) >= len(t.partitions) {
+		return nil, Error(codes.NotFound, streamhousev1.ErrorReason_ERROR_REASON_PARTITION_NOT_FOUND, "the partition does not exist", nil)
+	}
 	p := t.partitions[r.GetPartition()]
 	end := p.start + int64(len(p.records))
 	if r.GetOffset() < p.start || r.GetOffset() > end {
@@ -99,10 +108,15 @@ func (n *Node) read(r *streamhousev1.ConsumeRequest) (*streamhousev1.ConsumeResp
 		limit = min(limit, int(r.GetMaxRecords()))
 	}
 	resp := &streamhousev1.ConsumeResponse{HighWatermark: end, LogStartOffset: p.start, NextOffset: r.GetOffset()}
-	for ; resp.NextOffset < end && len(resp.Records) < limit; resp.NextOffset++ {
-		if rec := p.records[resp.NextOffset-p.start]; rec != nil {
-			resp.Records = append(resp.Records, rec)
+	for bytes := 0; resp.NextOffset < end && len(resp.Records) < limit; resp.NextOffset++ {
+		rec := p.records[resp.NextOffset-p.start]
+		if rec == nil {
+			continue
 		}
+		if bytes += proto.Size(rec); r.GetMaxBytes() > 0 && bytes > int(r.GetMaxBytes()) && len(resp.Records) > 0 {
+			break
+		}
+		resp.Records = append(resp.Records, rec)
 	}
 	return resp, nil
 }

@@ -1,0 +1,129 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+)
+
+// A former leader still serves its cursors, but with an extra hop, and a sick one does so slowly or not at all. A feed's
+// watchdog therefore refreshes the metadata if the node is unfit, misses a heartbeat, or no longer lists a shard in it,
+// and moves the cursors once the metadata names another leader. If the node stays silent, the watchdog ends the feed.
+
+const (
+	// feedCheckInterval is the time between two checks of a feed.
+	feedCheckInterval = 500 * time.Millisecond
+	// minProgressBytes is how much a connection must receive to count as busy, which is the size of an HTTP/2 frame.
+	minProgressBytes = 16 << 10
+)
+
+// feedHealth is what a feed's watchdog knows about the node. Consumer.mu guards it.
+type feedHealth struct {
+	emulated  bool // the stream is a longPolls, which has no heartbeats and watches its own requests
+	ledShards []uint32
+	// responded and heartbeat report whether any response, and a heartbeat, have arrived since the last check.
+	responded, heartbeat bool
+}
+
+func (f *feed) handleHeartbeat(h *streamhousev1.StreamHeartbeat) {
+	f.node.unfit.Store(h.GetUnfit())
+	f.r.mu.Lock()
+	defer f.r.mu.Unlock()
+	f.health = feedHealth{ledShards: h.GetLedShards(), responded: true, heartbeat: true}
+}
+
+// takeHealth returns the health of the feed and its number of cursors, and starts the next interval.
+func (f *feed) takeHealth() (_ feedHealth, cursors int) {
+	f.r.mu.Lock()
+	defer f.r.mu.Unlock()
+	h := f.health
+	f.health.responded, f.health.heartbeat = false, false
+	return h, len(f.cursors)
+}
+
+// watch checks the feed until it should end, and returns the reason.
+func (f *feed) watch(ctx context.Context) error {
+	tick := time.NewTicker(feedCheckInterval)
+	defer tick.Stop()
+	var (
+		silence           time.Duration // counts checks instead of the time, so that a pause of this process adds little
+		received, version uint64
+		unsettled         bool
+	)
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		health, cursors := f.takeHealth()
+		silence += feedCheckInterval
+		// On a slow link, a heartbeat can wait for a long time behind a large response.
+		if total := f.node.receivedBytes.Load(); health.responded || health.emulated || total-received >= minProgressBytes {
+			silence, received = 0, total
+		}
+		overdue := silence - f.r.cfg.FetchMaxWait
+		switch {
+		case cursors == 0:
+			return errFeedRetired
+		case overdue+feedCheckInterval >= fetchGrace: // The silence began before the check that first counted it.
+			return &Error{Code: codes.DeadlineExceeded, Message: f.node.addr + " did not respond in time"}
+		}
+		sick := overdue >= feedCheckInterval || f.node.unfit.Load()
+		if sick {
+			f.r.c.rotateFrom(f.node)
+		}
+		// This step visits every cursor, so it runs only if something may have changed.
+		if current := f.r.c.metadataVersion.Load(); sick || unsettled || health.heartbeat || health.emulated || current != version {
+			version, unsettled = current, f.followLeaders(sick)
+		}
+	}
+}
+
+// followLeaders moves the cursors whose partitions have another leader. It refreshes the metadata of the shards whose
+// leader is in doubt, and reports whether there are any.
+func (f *feed) followLeaders(sick bool) (unsettled bool) {
+	r := f.r
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	topics, leaders := make(map[string]*topicMeta), make(map[uint32]*conn)
+	for _, c := range f.cursors {
+		t, ok := topics[c.p.Topic]
+		if !ok {
+			t = r.c.cachedTopic(c.p.Topic)
+			topics[c.p.Topic] = t
+		}
+		if t == nil || int(c.p.Partition) >= len(t.shards) { // The topic was deleted, so the cursor is about to fail.
+			continue
+		}
+		shard := t.shards[c.p.Partition]
+		leader, ok := leaders[shard]
+		if !ok {
+			leader = r.c.knownLeader(shard)
+			if sick || !r.c.hasLeader(shard) || leader == f.node && f.disownsLocked(shard) {
+				unsettled = true
+				r.c.recheckLeaders(t.name) // The metadata of any of its topics names the shard's leader.
+			}
+			if leader == f.node || leader != nil && leader.grpc.GetState() == connectivity.TransientFailure {
+				leader = nil
+			}
+			leaders[shard] = leader
+		}
+		if leader != nil && (leader != c.avoid || time.Since(c.startedAt) > avoidDuration) {
+			c.p.closeCursor()
+			r.fetchLocked(c.p)
+		}
+	}
+	return unsettled
+}
+
+// disownsLocked reports whether the node's last heartbeat has omitted a shard.
+func (f *feed) disownsLocked(shard uint32) bool {
+	_, leads := slices.BinarySearch(f.health.ledShards, shard)
+	return !leads && !f.health.emulated
+}
