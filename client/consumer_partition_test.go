@@ -101,3 +101,24 @@ func TestDelayedOutOfRangeResponseIsRetried(t *testing.T) {
 	c.startedAt = time.Now()
 	require.True(t, r.handleOutOfRangeLocked(c, err))
 }
+
+// The other partition is nil, so any loop over all partitions panics.
+func TestPollAndCommitVisitOnlyPartitionsWithWork(t *testing.T) {
+	r, p := idleConsumer(t)
+	r.added.remove(p)
+	r.cfg.Group, r.cfg.ManualCommit, r.member = "g", true, newMembership()
+	r.member.started, p.committed = true, 1
+	r.partitions[TopicPartition{Topic: "t", Partition: 1}] = nil
+	b := record.NewBuilder(record.BuilderConfig{ProducerID: -1})
+	b.Append(record.Record{})
+	batch, err := b.Build()
+	require.NoError(t, err)
+	r.bufferLocked(p, &streamhousev1.ConsumePartitionsResponse{RecordBatches: batch, NextOffset: 1}, []record.Batch{batch})
+
+	records, err := r.Poll(t.Context())
+	require.NoError(t, err)
+	require.Len(t, records, 1)
+	require.NoError(t, r.Commit(t.Context()))
+	require.EqualValues(t, 1, p.processed)
+	require.NoError(t, (&Transactor{consumer: r}).stoppedPartition())
+}
