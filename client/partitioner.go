@@ -44,7 +44,7 @@ func (p *Producer) stickyPartitionLocked(t *producerTopic, size int) int32 {
 			return t.sticky
 		}
 		p.sealLocked(q)
-		q.sender.notify()
+		q.wakeLocked()
 	}
 	t.sticky = t.chooseLocked(n)
 	return t.sticky

@@ -42,10 +42,11 @@ type Producer struct {
 	pool        sync.Pool      // of *buffers
 	tracer      tracing.Tracer
 
-	mu      sync.Mutex
-	closed  bool
-	topics  map[string]*producerTopic
-	senders map[uint32]*sender
+	mu        sync.Mutex
+	closed    bool
+	topics    map[string]*producerTopic
+	senders   map[uint32]*sender
+	gathering orderedSet[*queue] // the queues that have an open batch
 	// unfinished holds the batches whose promises have not all been called yet.
 	unfinished    map[*batch]struct{}
 	failedRecords int   // number of records that failed since the last Flush
@@ -197,7 +198,7 @@ func (p *Producer) add(ctx context.Context, meta *topicMeta, pending pendingReco
 	}
 	// Wake the sender only if this record changes the batch's due time.
 	if ahead := q.bytesAhead(); b.records == 1 || q.open == nil || b.bytes-size < ahead && ahead <= b.bytes {
-		q.sender.notify()
+		q.wakeLocked()
 	}
 	return b, nil
 }
@@ -217,7 +218,7 @@ func (p *Producer) appendLocked(ctx context.Context, meta *topicMeta, q *queue, 
 	}
 	if q.open == nil {
 		q.open = p.newBatchLocked(ctx, q, time.Now())
-		q.sender.addLocked(q)
+		p.gathering.add(q)
 	} else {
 		q.open.trace.link(ctx)
 	}
@@ -304,7 +305,7 @@ func (p *Producer) ProduceSync(ctx context.Context, records ...*Record) error {
 	p.mu.Lock()
 	for q := range queues {
 		p.sealLocked(q)
-		q.sender.notify()
+		q.wakeLocked()
 	}
 	p.mu.Unlock()
 	select {
@@ -317,17 +318,18 @@ func (p *Producer) ProduceSync(ctx context.Context, records ...*Record) error {
 	return errors.Join(errs...)
 }
 
-// sealAll makes all open batches ready to send, and returns the batches whose promises have not been called yet.
-func (p *Producer) sealAll() []*batch {
+// sealAll makes all open batches ready to send.
+func (p *Producer) sealAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, s := range p.senders {
-		for _, q := range s.active {
-			p.sealLocked(q)
-		}
-		s.notify()
+	p.sealAllLocked()
+}
+
+func (p *Producer) sealAllLocked() {
+	for q := range p.gathering.drain() {
+		p.sealLocked(q)
+		q.wakeLocked()
 	}
-	return slices.Collect(maps.Keys(p.unfinished))
 }
 
 // Flush sends all buffered records immediately. It waits until the promises of all records produced before the call
@@ -337,7 +339,11 @@ func (p *Producer) sealAll() []*batch {
 //
 // The failures include those that ProduceSync has already reported.
 func (p *Producer) Flush(ctx context.Context) error {
-	for _, b := range p.sealAll() {
+	p.mu.Lock()
+	p.sealAllLocked()
+	unfinished := slices.Collect(maps.Keys(p.unfinished))
+	p.mu.Unlock()
+	for _, b := range unfinished {
 		select {
 		case <-b.done:
 		case <-ctx.Done():

@@ -28,7 +28,7 @@ func (s *sender) initProducer(q *queue, req *streamhousev1.InitProducerRequest) 
 	res, err := request(ctx, s.p.c, idempotent, api.InitProducer, req)
 	s.p.mu.Lock()
 	defer s.p.mu.Unlock()
-	defer q.sender.notify() // the queue may have changed its sender
+	defer q.wakeLocked()
 	q.initPending, q.initErr = false, err
 	if err != nil {
 		q.initFailures++

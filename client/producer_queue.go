@@ -15,7 +15,11 @@ type queue struct {
 	topic     string
 	partition int32
 	sender    *sender
-	active    bool // the queue is in sender.active
+	// active reports whether the queue is in sender.active. index is its position there, which checkAt and turn determine.
+	active  bool
+	index   int
+	checkAt time.Time
+	turn    uint64
 	// successor is the sender of the shard to which the partition has moved, or nil. See sender.handOver.
 	successor *sender
 
@@ -53,6 +57,7 @@ func (p *Producer) sealLocked(q *queue) {
 	}
 	q.sealed = append(q.sealed, q.open)
 	q.open = nil
+	p.gathering.remove(q)
 }
 
 // maxGatherDelay is how long a small batch may wait for more records while larger batches are in flight.

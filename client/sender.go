@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
@@ -39,7 +38,8 @@ type sender struct {
 	promiseMu sync.Mutex
 
 	// Guarded by p.mu.
-	active       []*queue // queues that have batches
+	active       schedule // queues that have batches
+	lastTurn     uint64
 	inFlight     []*batch // batches that await a response on the stream, in order
 	lastProgress time.Time
 	lastAck      time.Time
@@ -87,18 +87,11 @@ func (p *Producer) senderLocked(shard uint32) *sender {
 	return s
 }
 
-func (s *sender) addLocked(q *queue) {
-	if !q.active {
-		q.active = true
-		s.active = append(s.active, q)
-	}
-}
-
 // run opens a stream whenever there are batches to send, until the producer is closed.
 func (s *sender) run() {
 	ctx := s.p.ctx
 	for ctx.Err() == nil {
-		if s.handOver(); s.idle() {
+		if s.handOver(s.movedQueues()); s.idle() {
 			select {
 			case <-s.wakeup:
 			case <-ctx.Done():
@@ -199,11 +192,9 @@ func (s *sender) send(stream produceStream, node *conn, receiveErr <-chan error,
 	idleSince, lastCheck := time.Time{}, time.Now()
 	for {
 		s.recycle()
-		step := s.next(time.Now())
+		step := s.next()
 		s.finishAll(step.failed)
-		if step.handOver {
-			s.handOver()
-		}
+		s.handOver(step.moved)
 		if step.batch != nil {
 			idleSince = time.Time{}
 			if err := stream.Send(s.request(step.batch)); err != nil {
@@ -278,91 +269,6 @@ func (s *sender) refreshLeader() {
 	if topic != "" {
 		s.p.c.startRefresh(topic)
 	}
-}
-
-// step is the sender's next action. The sender sends batch, or waits if batch is nil.
-type step struct {
-	batch  *batch
-	wait   time.Duration
-	idle   bool
-	failed []result
-	// handOver means that a queue is ready for the sender of its new shard.
-	handOver bool
-}
-
-// next chooses the next step and deactivates empty queues.
-func (s *sender) next(now time.Time) step {
-	s.p.mu.Lock()
-	defer s.p.mu.Unlock()
-	st := step{wait: leaderCheckInterval, idle: len(s.inFlight) == 0}
-	s.active = slices.DeleteFunc(s.active, func(q *queue) bool {
-		if q.empty() {
-			q.active = false
-			return true
-		}
-		return false
-	})
-	for i, q := range s.active {
-		st.idle = false
-		left := q.oldest().createdAt.Add(s.p.cfg.DeliveryTimeout).Sub(now)
-		if left < 0 && q.inFlight == 0 {
-			st.failed = append(st.failed, q.collectResults(s.p.failHead(q, nil)...)...)
-			st.wait = 0
-			continue
-		}
-		st.wait = min(st.wait, max(left, watchdogInterval)) // watch handles batches that expire in flight
-		if q.successor != nil {
-			st.handOver = st.handOver || q.inFlight == 0
-			continue
-		}
-		if !s.readyLocked(q, now, &st.wait) {
-			continue
-		}
-		if q.producerID < 0 && s.p.producerID >= 0 {
-			q.startEpoch(s.p.producerID, 0)
-		}
-		if q.producerID < 0 || q.needsNewEpoch {
-			s.startInitProducerLocked(q)
-			continue
-		}
-		s.p.splitLocked(q, s.splitBytes)
-		b := q.sealed[q.sent]
-		q.assignSequence(b)
-		q.sent++
-		q.inFlight++
-		if len(s.inFlight) == 0 {
-			s.lastProgress = now
-		}
-		s.inFlight = append(s.inFlight, b)
-		// Rotate the queues so that they are served round-robin.
-		s.active = append(s.active[i+1:], s.active[:i+1]...)
-		return step{batch: b, failed: st.failed, handOver: st.handOver}
-	}
-	return st
-}
-
-// readyLocked reports whether q has a batch to send now. If q is waiting for a backoff or for Linger, readyLocked
-// lowers *wait to the time that remains.
-func (s *sender) readyLocked(q *queue, now time.Time, wait *time.Duration) bool {
-	if q.failure != nil || q.initPending || q.inFlight >= maxInFlight || (q.needsNewEpoch && q.inFlight > 0) {
-		return false
-	}
-	if d := q.notBefore.Sub(now); d > 0 {
-		*wait = min(*wait, d)
-		return false
-	}
-	if q.sent < len(q.sealed) {
-		return true
-	}
-	if q.open == nil {
-		return false
-	}
-	if d := q.due(s.p.cfg.Linger).Sub(now); d > 0 {
-		*wait = min(*wait, d)
-		return false
-	}
-	s.p.sealLocked(q)
-	return true
 }
 
 // request encodes a batch. The sender owns the batch's builder at this point.

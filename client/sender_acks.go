@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -31,7 +32,6 @@ func (s *sender) handleResponse(res *streamhousev1.ProduceStreamResponse) error 
 	if err != nil {
 		return err
 	}
-	s.notify()
 	for _, r := range done {
 		s.p.finish(r)
 	}
@@ -50,6 +50,7 @@ func (s *sender) applyResponse(res *streamhousev1.ProduceStreamResponse) ([]resu
 	s.lastProgress, s.responded = time.Now(), true
 	q := b.queue
 	q.inFlight--
+	q.wakeLocked()
 	err := fromProto(res.GetError())
 	switch {
 	case err == nil:
@@ -105,6 +106,7 @@ func (s *sender) failInFlight(err error) {
 	for _, b := range inFlight {
 		b.queue.inFlight--
 		b.queue.fail(b, err)
+		b.queue.wakeLocked()
 	}
 	for _, b := range inFlight {
 		done = append(done, b.queue.collectResults(s.p.resolveFailureLocked(b.queue)...)...)
@@ -206,9 +208,10 @@ func (s *sender) finishAll(failed []result) {
 func (s *sender) expire(err error) {
 	s.p.mu.Lock()
 	var failed []result
-	for _, q := range s.active {
+	for _, q := range slices.Clone(s.active) {
 		for !q.empty() && q.inFlight == 0 && (isDenied(err) || time.Since(q.oldest().createdAt) > s.p.cfg.DeliveryTimeout) {
 			failed = append(failed, q.collectResults(s.p.failHead(q, err)...)...)
+			q.wakeLocked()
 		}
 	}
 	s.p.mu.Unlock()
@@ -228,7 +231,7 @@ func (s *sender) abandon() {
 			}
 			q.heldResults = append(q.heldResults, result{b, -1, err})
 		}
-		q.sealed, q.sent, q.inFlight = nil, 0, 0
+		q.sealed, q.sent, q.inFlight, q.active = nil, 0, 0, false
 		results = append(results, q.collectResults()...)
 	}
 	s.active = nil
