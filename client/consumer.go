@@ -95,7 +95,7 @@ func (r *Consumer) Poll(ctx context.Context) ([]Record, error) {
 		return nil, err
 	}
 	defer func() { <-r.pollLock }()
-	if err := r.beginPoll(); err != nil { //nolint:contextcheck // fetching outlives the Poll
+	if err := r.beginPoll(); err != nil {
 		return nil, err
 	}
 	defer r.endPoll()

@@ -81,8 +81,8 @@ type ConsumerConfig struct {
 	// FetchBytes is the maximum size of one response for a partition, and limits how much of a partition is fetched ahead
 	// of Poll, from 1 KiB to 16 MiB. The default is 1 MiB for a response, and 4 MiB for a partition.
 	FetchBytes int
-	// FetchMaxWait is how long a node without new records waits before it shows that it is alive, from 1 ms to 60 s. The
-	// default is 5 s. The consumer checks for a new leader if the node is half a second late, and uses another node after
+	// FetchMaxWait is the longest time for which a node without new records stays silent, from 1 ms to 60 s. The default
+	// is 5 s. The consumer checks for a new leader if the node is half a second late, and uses another node after
 	// 5 s.
 	//
 	// The node sends a record as soon as it arrives, so a long wait adds no latency.

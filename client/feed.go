@@ -20,9 +20,9 @@ import (
 // feed is a consumer's stream to one node. It lasts until the stream fails or has no cursors.
 //
 // A feed never stops receiving, because a node disconnects a client that leaves responses unread. Credit limits its
-// memory instead. A cursor gets credit for the capacity of its partition's buffer. The stream gets credit for its share of
-// PrefetchBytes, but only while the consumer's buffer is not full. One node can therefore fill the whole buffer, and the
-// responses in flight from all nodes add about as much again.
+// memory instead. A cursor gets credit for the capacity of its partition's buffer. The stream gets credit for its share
+// of PrefetchBytes, but only while the consumer's buffer is not full. One node can therefore fill the whole buffer, and
+// the responses in flight from all nodes add about as much again.
 type feed struct {
 	wakeup // wakes send
 
@@ -37,8 +37,8 @@ type feed struct {
 	health  feedHealth
 }
 
-// partitionStream is a ConsumePartitions stream, or its emulation for an older node. Send and Recv may run concurrently,
-// and return once the stream's context is done. If Send fails, Recv returns the reason.
+// partitionStream is a ConsumePartitions stream, or its emulation for an older node. Send and Recv may run
+// concurrently, and return once the stream's context is done. If Send fails, Recv returns the reason.
 type partitionStream interface {
 	Send(req *streamhousev1.ConsumePartitionsRequest) error
 	Recv() (*streamhousev1.ConsumePartitionsResponse, error)
@@ -114,7 +114,7 @@ func (f *feed) connect(ctx context.Context, wg *sync.WaitGroup) (partitionStream
 	f.credit = f.windowLocked()
 	options := &streamhousev1.ConsumePartitionsOptions{
 		Group: f.r.cfg.Group, Isolation: f.r.cfg.Isolation.proto(), RecordBatches: true, WindowBytes: int64(f.credit),
-		HeartbeatInterval: durationpb.New(f.r.cfg.FetchMaxWait),
+		HeartbeatInterval: durationpb.New(min(f.r.cfg.FetchMaxWait, maxHeartbeatInterval)),
 	}
 	f.r.mu.Unlock()
 	_ = stream.Send(&streamhousev1.ConsumePartitionsRequest{Options: options}) // Recv returns the actual error
@@ -123,7 +123,7 @@ func (f *feed) connect(ctx context.Context, wg *sync.WaitGroup) (partitionStream
 		f.r.mu.Lock()
 		defer f.r.mu.Unlock()
 		f.health.emulated = true
-		return newLongPolls(ctx, wg, f.r.c, f.node, options), nil
+		return newLongPolls(ctx, wg, f.r.c, f.node, options, f.r.cfg.FetchMaxWait), nil
 	}
 	if err != nil {
 		return nil, err
@@ -201,11 +201,12 @@ func (f *feed) addChangeLocked(req *streamhousev1.ConsumePartitionsRequest, c *c
 
 // receive handles responses until the stream fails.
 func (f *feed) receive(stream partitionStream) error {
+	_, emulated := stream.(*longPolls)
 	for {
 		res, err := stream.Recv()
-		switch {
-		case errors.Is(err, ErrUnauthenticated): // The token has expired since the start. The next stream may have a newer one.
-			return &Error{Code: codes.Unavailable, Message: err.Error()}
+		switch cause := cmp.Or(err, fromProto(res.GetError())); {
+		case errors.Is(cause, ErrUnauthenticated) && !emulated: // The next stream may have a newer token.
+			return &Error{Code: codes.Unavailable, Message: cause.Error()}
 		case err != nil:
 			return err
 		case res.GetHeartbeat() != nil:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/internal/abandon"
@@ -25,6 +26,7 @@ type longPolls struct {
 	c         *Client
 	node      *conn
 	options   *streamhousev1.ConsumePartitionsOptions
+	maxWait   time.Duration
 	responses chan *streamhousev1.ConsumePartitionsResponse
 
 	mu      sync.Mutex
@@ -43,15 +45,17 @@ type polledCursor struct {
 var _ partitionStream = (*longPolls)(nil)
 
 // newLongPolls returns a stream that lasts until ctx is done. Its goroutines join wg.
-func newLongPolls(ctx context.Context, wg *sync.WaitGroup, c *Client, node *conn, o *streamhousev1.ConsumePartitionsOptions) *longPolls {
-	s := &longPolls{
-		wg: wg, c: c, node: node, options: o, responses: make(chan *streamhousev1.ConsumePartitionsResponse),
-		credit: o.GetWindowBytes(), refill: make(chan struct{}), cursors: make(map[uint64]*polledCursor),
+func newLongPolls(
+	ctx context.Context, wg *sync.WaitGroup, c *Client, node *conn, o *streamhousev1.ConsumePartitionsOptions, maxWait time.Duration,
+) *longPolls {
+	ctx, fail := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(upgradeCheckInterval, func() { fail(errFeedRetired) })
+	context.AfterFunc(ctx, func() { timer.Stop() })
+	return &longPolls{
+		ctx: ctx, fail: fail, wg: wg, c: c, node: node, options: o, maxWait: maxWait,
+		responses: make(chan *streamhousev1.ConsumePartitionsResponse),
+		credit:    o.GetWindowBytes(), refill: make(chan struct{}), cursors: make(map[uint64]*polledCursor),
 	}
-	s.ctx, s.fail = context.WithCancelCause(ctx)
-	timer := time.AfterFunc(upgradeCheckInterval, func() { s.fail(errFeedRetired) })
-	context.AfterFunc(s.ctx, func() { timer.Stop() })
-	return s
 }
 
 // Send implements partitionStream.
@@ -136,11 +140,11 @@ func (s *longPolls) awaitCredit(ctx context.Context, c *polledCursor) bool {
 
 // poll sends one request. While it is overdue, poll refreshes the metadata, from which the feed learns of a new leader.
 func (s *longPolls) poll(ctx context.Context, c *streamhousev1.Cursor, offset int64) (*streamhousev1.ConsumeRecordBatchesResponse, error) {
-	started, wait := time.Now(), s.options.GetHeartbeatInterval()
-	ctx, cancel := context.WithTimeout(ctx, wait.AsDuration()+fetchGrace)
+	started := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, s.maxWait+fetchGrace)
 	defer cancel()
 	ctx, stop := abandon.When(ctx, func() bool {
-		if time.Since(started) >= wait.AsDuration()+abandon.Interval {
+		if time.Since(started) >= s.maxWait+abandon.Interval {
 			s.c.rotateFrom(s.node)
 			s.c.recheckLeaders(c.GetTopic())
 		}
@@ -148,7 +152,7 @@ func (s *longPolls) poll(ctx context.Context, c *streamhousev1.Cursor, offset in
 	})
 	defer stop()
 	return s.node.api().ConsumeRecordBatches(ctx, &streamhousev1.ConsumeRecordBatchesRequest{
-		Topic: c.GetTopic(), Partition: c.GetPartition(), PartitionId: c.GetPartitionId(), Offset: offset, MaxWait: wait,
+		Topic: c.GetTopic(), Partition: c.GetPartition(), PartitionId: c.GetPartitionId(), Offset: offset, MaxWait: durationpb.New(s.maxWait),
 		MaxBytes: c.GetMaxBytes(), Group: s.options.GetGroup(), AcceptSparse: true, Isolation: s.options.GetIsolation(),
 	})
 }

@@ -53,6 +53,7 @@ func TestConsumerOfOlderNodes(t *testing.T) {
 func TestPartitionsShareAStreamAndTheirRequests(t *testing.T) {
 	const partitions = 2000
 	testObserved(t, partitions, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		f.cluster.MoveAll("t", 0, 0)
 		f.write(t, partitions-1, nil)
 		f.observed[0].take()
@@ -74,6 +75,7 @@ func TestPartitionsShareAStreamAndTheirRequests(t *testing.T) {
 
 func TestRequestsFitTheLowestRequestLimit(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		name := strings.Repeat("n", 249)
 		f.createTopic(t, name, 1000)
 		f.cluster.MoveAll(name, 0, 0)
@@ -90,6 +92,7 @@ func TestRequestsFitTheLowestRequestLimit(t *testing.T) {
 
 func TestFollowingTheTailNeedsNoRequestForEachRecord(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		r := f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}, FetchBytes: 8 << 10, PrefetchBytes: 8 << 10})
 		p := f.producer(t, client.ProducerConfig{})
 		for range 200 { // The records take more than both windows.
@@ -105,6 +108,7 @@ func TestFollowingTheTailNeedsNoRequestForEachRecord(t *testing.T) {
 func TestConsumerThatIsNotPolledHoldsLimitedMemory(t *testing.T) {
 	const partitions, records, fetchBytes, prefetchBytes = 8, 300, 4 << 10, 16 << 10
 	testObserved(t, partitions, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		for p := range partitions {
 			f.write(t, int32(p), randomValues(records, 1000)...)
 			f.cluster.Lead("t", p, p%2)
@@ -129,6 +133,7 @@ func TestConsumerThatIsNotPolledHoldsLimitedMemory(t *testing.T) {
 
 func TestBacklogOfOnePartitionLeavesCapacityForOthers(t *testing.T) {
 	testObserved(t, 2, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		f.write(t, 0, randomValues(500, 1000)...)
 		r := f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}, FetchBytes: 4 << 10, MaxPollRecords: 1})
 		pollOnce(t, r)
@@ -143,6 +148,7 @@ func TestBacklogOfOnePartitionLeavesCapacityForOthers(t *testing.T) {
 func TestFailingPartitionsShareTheirRefreshes(t *testing.T) {
 	const partitions = 500
 	testObserved(t, partitions, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		f.cluster.MoveAll("t", 0, 0)
 		var failing atomic.Bool
 		failing.Store(true)
@@ -160,6 +166,7 @@ func TestFailingPartitionsShareTheirRefreshes(t *testing.T) {
 func TestFailingPartitionsDoNotDelayOthers(t *testing.T) {
 	corrupt := clienttest.Error(codes.DataLoss, streamhousev1.ErrorReason_ERROR_REASON_CORRUPT_DATA, "corrupt", nil)
 	testObserved(t, 9, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		f.cluster.MoveAll("t", 0, 0)
 		f.cluster.Move("t", 8, 1, 0)
 		f.write(t, 0, nil)
@@ -206,6 +213,7 @@ func TestConsumerReopensAStreamThatEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testObserved(t, 3, func(t *testing.T, f *observedFixture) {
+				t.Helper()
 				r := f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}})
 				requireIdle(t, r, time.Second)
 				f.observed[0].streamErr.Store(&err)
@@ -220,6 +228,7 @@ func TestConsumerReopensAStreamThatEnds(t *testing.T) {
 
 func TestRejectedStreamIsReportedOnce(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		var denied atomic.Bool
 		denied.Store(true)
 		denial := clienttest.Error(codes.PermissionDenied, streamhousev1.ErrorReason_ERROR_REASON_PERMISSION_DENIED, "denied", nil)
@@ -236,6 +245,7 @@ func TestRejectedStreamIsReportedOnce(t *testing.T) {
 
 func TestConsumerReadsAMixedClusterAndNoticesTheUpgrade(t *testing.T) {
 	testObserved(t, 2, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		f.nodes[0].Legacy.Store(true)
 		f.cluster.Lead("t", 1, 1)
 		f.fill(t, 2, 10)
@@ -265,21 +275,25 @@ func countReads(n *clienttest.Node) *atomic.Int32 {
 	return &reads
 }
 
-// The limits are those that a long poll has: FetchMaxWait, and then a second to refresh the metadata and move.
+// Each limit is the time until the consumer can notice the change, and a second and a half to refresh and move.
 func TestConsumerFollowsTheLeader(t *testing.T) {
-	for name, change := range map[string]func(*observedFixture){
-		"transfer": func(f *observedFixture) { f.cluster.Lead("t", 0, 1) },
-		"move":     func(f *observedFixture) { f.cluster.Move("t", 0, 5, 1) },
-		"unfit":    func(f *observedFixture) { f.cluster.Lead("t", 0, 1); f.nodes[0].Unfit.Store(true) },
-		"frozen":   func(f *observedFixture) { f.cluster.Lead("t", 0, 1); f.observed[0].frozen.Store(true) },
+	for name, tc := range map[string]struct {
+		change func(*observedFixture)
+		limit  time.Duration
+	}{
+		"transfer": {func(f *observedFixture) { f.cluster.Lead("t", 0, 1) }, 2500 * time.Millisecond},
+		"move":     {func(f *observedFixture) { f.cluster.Move("t", 0, 5, 1) }, 2500 * time.Millisecond},
+		"unfit":    {func(f *observedFixture) { f.cluster.Lead("t", 0, 1); f.nodes[0].Unfit.Store(true) }, 2500 * time.Millisecond},
+		"frozen":   {func(f *observedFixture) { f.cluster.Lead("t", 0, 1); f.observed[0].frozen.Store(true) }, 6500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+				t.Helper()
 				former, current := countReads(f.nodes[0]), countReads(f.nodes[1])
 				r := f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}})
 				requireIdle(t, r, 5100*time.Millisecond) // just after a heartbeat
-				change(f)
-				requireIdle(t, r, 6500*time.Millisecond)
+				tc.change(f)
+				requireIdle(t, r, tc.limit)
 				require.Positive(t, current.Load())
 				former.Store(0)
 				refreshes := f.metric(t, "metadata_refreshes_total")
@@ -294,6 +308,7 @@ func TestConsumerFollowsTheLeader(t *testing.T) {
 
 func TestClientLeavesNodeWhoseHeartbeatIsUnfit(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		f.nodes[0].Unfit.Store(true)
 		requireIdle(t, f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}}), time.Second)
 		_, err := client.NewAdmin(f.Client).ListTopics(t.Context())
@@ -306,6 +321,7 @@ func TestClientLeavesNodeWhoseHeartbeatIsUnfit(t *testing.T) {
 // The metadata keeps naming the frozen node, as it does if only this client cannot reach it.
 func TestConsumerLeavesFrozenNode(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		r := f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}})
 		requireIdle(t, r, 5100*time.Millisecond)
 		f.observed[0].frozen.Store(true)
@@ -319,6 +335,7 @@ func TestConsumerLeavesFrozenNode(t *testing.T) {
 
 func TestConsumerReturnsToTheLeaderAfterAFailure(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		var failing atomic.Bool
 		failing.Store(true)
 		f.nodes[0].Before = onMethods(failWhile(&failing, errNoLeader), "Consume")
@@ -354,6 +371,7 @@ func (c slowConn) Read(b []byte) (int, error) {
 
 func TestSlowLinkIsNotMistakenForADeadNode(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
 		f.write(t, 0, randomValues(1, 900<<10)...)
 		c := newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr()}, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			c, err := f.dial(ctx, addr)

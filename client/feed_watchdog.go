@@ -11,13 +11,19 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
-// A former leader still serves its cursors, but with an extra hop, and a sick one does so slowly or not at all. A feed's
-// watchdog therefore refreshes the metadata if the node is unfit, misses a heartbeat, or no longer lists a shard in it,
-// and moves the cursors once the metadata names another leader. If the node stays silent, the watchdog ends the feed.
+// A former leader still serves its cursors, but with an extra hop, and a sick one does so slowly or not at all. A
+// feed's watchdog therefore refreshes the metadata if the node is unfit, is silent for FetchMaxWait, or no longer lists
+// a shard in its heartbeats, and moves the cursors once the metadata names another leader. If the node stays silent,
+// the watchdog ends the feed.
 
 const (
 	// feedCheckInterval is the time between two checks of a feed.
 	feedCheckInterval = 500 * time.Millisecond
+	// maxHeartbeatInterval limits how long a feed takes to learn that its node is unfit or has lost a leadership.
+	maxHeartbeatInterval = time.Second
+	// leaderReviewInterval is how often a feed compares its cursors with the metadata without a reason. That finds a
+	// leader that has become reachable or is no longer avoided, and keeps the metadata fresh.
+	leaderReviewInterval = 5 * time.Second
 	// minProgressBytes is how much a connection must receive to count as busy, which is the size of an HTTP/2 frame.
 	minProgressBytes = 16 << 10
 )
@@ -26,15 +32,16 @@ const (
 type feedHealth struct {
 	emulated  bool // the stream is a longPolls, which has no heartbeats and watches its own requests
 	ledShards []uint32
-	// responded and heartbeat report whether any response, and a heartbeat, have arrived since the last check.
-	responded, heartbeat bool
+	// responded and ledChanged report whether any response has arrived, and ledShards has changed, since the last check.
+	responded, ledChanged bool
 }
 
 func (f *feed) handleHeartbeat(h *streamhousev1.StreamHeartbeat) {
 	f.node.unfit.Store(h.GetUnfit())
 	f.r.mu.Lock()
 	defer f.r.mu.Unlock()
-	f.health = feedHealth{ledShards: h.GetLedShards(), responded: true, heartbeat: true}
+	changed := f.health.ledChanged || !slices.Equal(f.health.ledShards, h.GetLedShards())
+	f.health = feedHealth{ledShards: h.GetLedShards(), responded: true, ledChanged: changed}
 }
 
 // takeHealth returns the health of the feed and its number of cursors, and starts the next interval.
@@ -42,7 +49,7 @@ func (f *feed) takeHealth() (_ feedHealth, cursors int) {
 	f.r.mu.Lock()
 	defer f.r.mu.Unlock()
 	h := f.health
-	f.health.responded, f.health.heartbeat = false, false
+	f.health.responded, f.health.ledChanged = false, false
 	return h, len(f.cursors)
 }
 
@@ -54,6 +61,7 @@ func (f *feed) watch(ctx context.Context) error {
 		silence           time.Duration // counts checks instead of the time, so that a pause of this process adds little
 		received, version uint64
 		unsettled         bool
+		reviewedAt        time.Time
 	)
 	for {
 		select {
@@ -78,9 +86,10 @@ func (f *feed) watch(ctx context.Context) error {
 		if sick {
 			f.r.c.rotateFrom(f.node)
 		}
-		// This step visits every cursor, so it runs only if something may have changed.
-		if current := f.r.c.metadataVersion.Load(); sick || unsettled || health.heartbeat || health.emulated || current != version {
-			version, unsettled = current, f.followLeaders(sick)
+		// followLeaders visits every cursor, so it runs only if something may have changed.
+		current := f.r.c.metadataVersion.Load()
+		if sick || unsettled || health.ledChanged || current != version || time.Since(reviewedAt) >= leaderReviewInterval {
+			version, reviewedAt, unsettled = current, time.Now(), f.followLeaders(sick)
 		}
 	}
 }

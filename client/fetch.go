@@ -21,8 +21,8 @@ import (
 //
 // A cursor is never changed or repaired. A seek, a pause, an error (fetch_errors.go) or a new leader (feed_watchdog.go)
 // closes it, and the partition starts again at step 1. Whatever arrives for a closed cursor is discarded, so records
-// enter the buffer only in order and only once. Pause does not use the protocol's pause, because it drops the prefetched
-// records, and so has to move the cursor back anyway.
+// enter the buffer only in order and only once. Pause does not use the protocol's pause, because it drops the
+// prefetched records, and so has to move the cursor back anyway.
 
 const (
 	// If FetchBytes is not set, a response has up to smallFetchBytes, and a partition prefetches up to largeFetchBytes.
@@ -113,6 +113,8 @@ func (r *Consumer) addCursorLocked(p *partition, avoid *conn) {
 }
 
 // runRound starts the cursors that have joined a round by the end of its backoff.
+//
+//nolint:contextcheck // A round outlives the call that has started it.
 func (r *Consumer) runRound(rd round) {
 	if rd.retries > 0 {
 		r.c.startRefresh(rd.topic)
@@ -167,15 +169,16 @@ func (r *Consumer) startCursors(cursors []*cursor, t *topicMeta, topicErr error)
 	return withoutOffset
 }
 
-// isReplacedIn reports whether t is a later topic than the one that the partition belongs to. Incarnations and partition
-// IDs come from one counter. A topic whose incarnation is lower than p.id comes from a lagging node that has not seen the
-// recreated topic yet.
+// isReplacedIn reports whether t is a later topic than the one that the partition belongs to. Incarnations and
+// partition IDs come from one counter. A topic whose incarnation is lower than p.id comes from a lagging node that has
+// not seen the recreated topic yet.
 func (p *partition) isReplacedIn(t *topicMeta) bool {
 	id := t.ids[p.Partition]
 	return p.isRecreated(id) && p.id < max(t.incarnation, id)
 }
 
-// routeLocked passes a cursor to the feed of its partition's leader, or to that of another node if it avoids the leader.
+// routeLocked passes a cursor to the feed of its partition's leader, or to that of another node if it avoids the
+// leader.
 func (r *Consumer) routeLocked(c *cursor, t *topicMeta) {
 	node, err := r.c.leader(t.shards[c.p.Partition], c.avoid)
 	if err != nil || r.closed { // The client or the consumer is closed.

@@ -19,8 +19,8 @@ func (r *Consumer) handleErrors(cursors []*cursor, err error) {
 	}
 }
 
-// handleErrorLocked closes a cursor that has failed. After most errors, the partition gets a new cursor, which waits for
-// a backoff and avoids the node.
+// handleErrorLocked closes a cursor that has failed. After most errors, the partition gets a new cursor, which waits
+// for a backoff and avoids the node.
 func (r *Consumer) handleErrorLocked(c *cursor, err error) {
 	if c.isClosed() || r.ctx.Err() != nil {
 		return

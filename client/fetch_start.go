@@ -13,8 +13,8 @@ import (
 // if it has to search each log.
 const maxOffsetsPerQuery = 500
 
-// findStartOffsets finds the offsets at which the partitions of the cursors start, and passes the cursors to their feeds.
-// A request fails as a whole, so each has the partitions of only one shard, which have the same leader.
+// findStartOffsets finds the offsets at which the partitions of the cursors start, and passes the cursors to their
+// feeds. A request fails as a whole, so each has the partitions of only one shard, which have the same leader.
 func (r *Consumer) findStartOffsets(ctx context.Context, t *topicMeta, cursors []*cursor, retries int) {
 	size := maxOffsetsPerQuery
 	if r.cfg.Start.kind == positionTime { // The search reads the logs, so it can be slow or fail for single partitions.

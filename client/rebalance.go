@@ -175,7 +175,7 @@ func (r *Consumer) addAssigned(ctx context.Context) {
 	r.runCallback(ctx, r.cfg.OnAssigned, topicPartitionsOf(added))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.startAddedLocked() //nolint:contextcheck // fetching outlives the Poll
+	r.startAddedLocked()
 }
 
 func topicPartitionsOf(list []*partition) []TopicPartition {

@@ -103,8 +103,8 @@ type Node struct {
 	// returns an error, the node responds with that error.
 	//
 	// Each read of a partition has the method name "Consume", whichever RPC it is for. A stream of a consumer reads its
-	// partitions one at a time, and checks them for new records every 20 ms. An error fails only that partition, but a hook
-	// that blocks also holds up the stream's other partitions and its heartbeats, as a frozen node would.
+	// partitions one at a time, and checks them for new records every 20 ms. An error fails only that partition, but a
+	// hook that blocks also holds up the stream's other partitions and its heartbeats, as a frozen node would.
 	Before func(method string) error
 	// Appended runs after each write, including a committed transaction. If it returns an error, the node responds with
 	// that error even though the write was stored.

@@ -28,8 +28,8 @@ type (
 // exchange sends a request, and returns the responses of the next second, or the error that has ended the stream.
 type exchange func(*request) ([]*response, error)
 
-// testStream runs a test on a virtual clock. Partition 0 of topic t has ten records, which the node returns in pairs, and
-// partition 1 has none.
+// testStream runs a test on a virtual clock. Partition 0 of topic t has ten records, which the node returns in pairs,
+// and partition 1 has none.
 func testStream(t *testing.T, test func(*testing.T, exchange)) {
 	t.Helper()
 	node := clienttest.New().Start(t)
