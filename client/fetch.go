@@ -107,25 +107,23 @@ func (r *Consumer) addCursorLocked(p *partition, avoid *conn) {
 	p.cursor = &cursor{p: p, avoid: avoid}
 	next := round{p.Topic, p.retries}
 	if r.rounds[next] == nil {
-		r.wg.Go(func() { r.runRound(next) })
+		r.wg.Go(func() { r.runRound(r.ctx, next) })
 	}
 	r.rounds[next] = append(r.rounds[next], p.cursor)
 }
 
 // runRound starts the cursors that have joined a round by the end of its backoff.
-//
-//nolint:contextcheck // A round outlives the call that has started it.
-func (r *Consumer) runRound(rd round) {
+func (r *Consumer) runRound(ctx context.Context, rd round) {
 	if rd.retries > 0 {
 		r.c.startRefresh(rd.topic)
-		_ = pause.For(r.ctx, backoffAfter(rd.retries-1)) // topicWith checks ctx
+		_ = pause.For(ctx, backoffAfter(rd.retries-1)) // topicWith checks ctx
 	}
 	r.mu.Lock()
 	cursors := r.rounds[rd]
 	delete(r.rounds, rd)
 	r.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.FetchMaxWait+fetchGrace)
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.FetchMaxWait+fetchGrace)
 	defer cancel()
 	last := slices.MaxFunc(cursors, func(a, b *cursor) int { return cmp.Compare(a.p.Partition, b.p.Partition) })
 	t, err := r.topicWith(ctx, last.p.TopicPartition)
