@@ -25,6 +25,7 @@ func TestSenderChecksOnlyQueuesThatAreDue(t *testing.T) {
 			synctest.Wait()
 		}
 		require.NoError(t, p.ProduceSync(t.Context(), &Record{Topic: "t"}))
+		synctest.Wait()
 		require.Equal(t, partitions-1, p.BufferedRecords(), "the other partitions should linger")
 		<-time.After(2 * time.Second)
 		require.Zero(t, p.BufferedRecords())
