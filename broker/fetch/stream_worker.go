@@ -11,6 +11,9 @@ import (
 )
 
 const (
+	// cursorReadTimeout limits one read. The heartbeats continue while it hangs, so only an error tells the client to try
+	// another node.
+	cursorReadTimeout = 10 * time.Second
 	// While a client does not read, a worker with records checks every turnCheckInterval whether the node needs their
 	// memory. It drops them if so, and in any case after maxTurnWait.
 	turnCheckInterval = 100 * time.Millisecond
@@ -85,7 +88,7 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	}
 	ctx, response := s.Responses.WithResponse(ctx)
 	defer response.End()
-	f, err := s.rd.readVisible(ctx, at.ref, readQuery{offset: at.offset, maxBytes: j.maxBytes, isolation: s.Isolation}, at.end)
+	f, err := at.readWithin(ctx, cursorReadTimeout, j.maxBytes)
 	if err != nil {
 		return false, err
 	}
@@ -101,6 +104,19 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	defer func() { <-s.turn }()
 	err = s.send(ctx, j, f, response)
 	return at.offset >= end, err
+}
+
+// readWithin reads at the cursor without waiting for new records. It cancels the read instead of giving it a deadline,
+// until which it would search for a leader.
+func (c *cursor) readWithin(ctx context.Context, timeout time.Duration, maxBytes int) (ReadResult, error) {
+	readCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer time.AfterFunc(timeout, cancel).Stop()
+	f, err := c.rd.readVisible(readCtx, c.ref, readQuery{offset: c.offset, maxBytes: maxBytes, isolation: c.isolation}, c.end)
+	if err != nil && readCtx.Err() != nil && ctx.Err() == nil && reason.Of(err).Reason == reason.Canceled {
+		err = reason.New(reason.DeadlineExceeded, "the read at offset %d did not finish within %s", c.offset, timeout)
+	}
+	return f, err
 }
 
 // awaitTurn acquires s.turn for a worker that holds records. It returns false if the worker should drop them instead, so

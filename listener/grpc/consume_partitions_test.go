@@ -358,6 +358,11 @@ func TestHungObjectStoreLeavesTheOthers(t *testing.T) {
 		s.expect(instantly, "101:")
 		n.store(t, 100, "new")
 		s.expect(0, "101:new")
+		timedOut := s.within(10 * time.Second)
+		require.NotEmpty(t, timedOut)
+		for _, res := range timedOut {
+			require.Equal(t, streamhousev1.ErrorReason_ERROR_REASON_OBJECT_STORE_UNAVAILABLE, res.GetError().GetReason())
+		}
 
 		n.History.Set(func() { n.History.Hangs = false })
 		again := cursors(100)
