@@ -57,6 +57,8 @@ type Peer struct {
 	Stalled bool
 	// Delay is added to each request.
 	Delay time.Duration
+	// TimePerByte simulates a narrow link, for responses and for the messages of streams.
+	TimePerByte time.Duration
 	// Frozen makes all requests hang.
 	Frozen atomic.Bool
 	// ExtraServers lists the servers that each Raft group has in addition to n1 and n2.
@@ -167,6 +169,9 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 		proto.Merge(in.(proto.Message), req.(proto.Message))
 		return nil
 	}, nil)
+	if err == nil && p.TimePerByte > 0 {
+		err = pause.For(ctx, p.transferTime(result.(proto.Message)))
+	}
 	if err != nil {
 		return grpcserver.ToStatus(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"path"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -13,10 +14,11 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
-// NewStream implements grpc.ClientConnInterface. The stream fails at its next message if the node is down, and delivers no
-// more messages once it is frozen.
+// NewStream implements grpc.ClientConnInterface. The stream fails at its next message if the node is down, and delivers
+// no more messages once it is frozen.
 func (p *Peer) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	name := path.Base(method)
 	p.mu.Lock()
@@ -51,6 +53,11 @@ func (p *Peer) checkUp() error {
 	return nil
 }
 
+// transferTime returns how long a message occupies the link.
+func (p *Peer) transferTime(m proto.Message) time.Duration {
+	return time.Duration(proto.Size(m)) * p.TimePerByte
+}
+
 // streamEnd is one side of an in-process stream.
 type streamEnd struct {
 	peer    *Peer
@@ -61,6 +68,9 @@ type streamEnd struct {
 func (s streamEnd) send(m any) error {
 	if s.peer.Frozen.Load() {
 		<-s.ctx.Done()
+	}
+	if s.peer.TimePerByte > 0 {
+		_ = pause.For(s.ctx, s.peer.transferTime(m.(proto.Message))) // The context is checked next.
 	}
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)

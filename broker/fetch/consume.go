@@ -125,7 +125,7 @@ func (rd *Reader) readStream(ctx context.Context, t *streamTrace, r Read, follow
 			next, records, err = handle(f)
 			return next, records, err
 		})
-		t.records += int64(records)
+		t.records, c.following = t.records+int64(records), follow
 		if err != nil {
 			return err
 		}
@@ -202,6 +202,8 @@ type cursor struct {
 
 	isolation Isolation
 	streaming bool
+	// following is set once a stream without an end has sent its first response.
+	following bool
 }
 
 func (rd *Reader) newCursor(ctx context.Context, r Read) (*cursor, error) {
@@ -233,7 +235,7 @@ func (rd *Reader) newCursor(ctx context.Context, r Read) (*cursor, error) {
 
 // next reads at the cursor, passes the batches to handle and advances the cursor. It returns the high watermark.
 func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandler) (highWatermark int64, err error) {
-	q := readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation}
+	q := readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation, following: c.following}
 	f, err := c.rd.readVisible(ctx, c.ref, q, c.end)
 	if c.streaming && searchEndedEarly(ctx, err) {
 		q.wait = 0 // The timeout of the search must not cut a long poll short.

@@ -54,6 +54,7 @@ func (rd *Reader) readStored(ctx context.Context, ref locate.PartitionRef, q rea
 		}()
 	}
 	until := time.Now().Add(q.wait)
+	q.transferTime = max(q.transferTime, min(q.wait, pollRecheckInterval))
 	for waitFirst := q.wait > 0 && rd.canJoinWait(ref.Partition, q); ; waitFirst = false {
 		if !waitFirst {
 			f, err = rd.readNow(ctx, ref, q)
@@ -62,7 +63,7 @@ func (rd *Reader) readStored(ctx context.Context, ref locate.PartitionRef, q rea
 			}
 			q.offset, ref.Partition = f.Offset, f.manifest
 		}
-		ref.Partition = rd.locator.Relocate(ref.Partition)
+		ref.Partition, q.following = rd.locator.Relocate(ref.Partition), true
 		if err := rd.awaitRecord(ctx, ref.Partition, q, min(time.Until(until), pollRecheckInterval)); err != nil {
 			return ReadResult{}, err
 		}
@@ -203,8 +204,8 @@ func (rd *Reader) readLocal(ctx context.Context, local routing.Replica, p *fsm.P
 }
 
 // awaitApplied checks an offset that the local replica has not reached, and returns the leader's ends. It succeeds if
-// the leader has no record at the offset either, or once the replica has applied that record. It queries the leader only
-// if this node does not know of the record yet.
+// the leader has no record at the offset either, or once the replica has applied that record. It queries the leader
+// only if this node does not know of the record yet.
 func (rd *Reader) awaitApplied(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery) (ends shard.Bounds, err error) {
 	if ends, _ = rd.watermarks.Get(p.ID); q.offset >= q.isolation.End(ends) {
 		if ends, err = rd.router.Ends(ctx, p); err != nil {
@@ -217,7 +218,7 @@ func (rd *Reader) awaitApplied(ctx context.Context, local routing.Replica, p *fs
 	case q.offset >= q.isolation.End(ends):
 		return ends, nil
 	}
-	if _, pushed := rd.tails.Recent(p, q.isolation, q.offset, q.maxBytes); pushed {
+	if _, ok := rd.pushed(p, q); ok {
 		return ends, errLagging
 	}
 	// The record is acknowledged, and the local replica should apply it shortly.
@@ -240,12 +241,12 @@ func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery)
 		f.Ends = routing.MaxBounds(f.Ends, rd.router.RecentEnds(ctx, rd.watermarks, p))
 		return f, nil
 	}
-	if f, ok := rd.tails.Recent(p, q.isolation, q.offset, q.maxBytes); ok {
+	if f, ok := rd.pushed(p, q); ok {
 		return rd.completeFetch(ctx, p, q, f)
 	}
 	req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, Committed: q.isolation == ReadCommitted}
 	for {
-		f, err := rd.fetchLeader(ctx, p, req)
+		f, err := rd.fetchLeader(ctx, p, req, routing.QueryTimeout+q.transferTime)
 		switch {
 		case errors.Is(err, routing.ErrLocalLeader):
 			return ReadResult{}, err
@@ -286,12 +287,14 @@ func (rd *Reader) completeFetch(ctx context.Context, p *fsm.Partition, q readQue
 	return f, nil
 }
 
-// fetchLeader reads from the partition's leader.
-func (rd *Reader) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.Fetch) (f routing.FetchResult, err error) {
-	searchCtx, cancel := rd.polls.WithTimeout(ctx, routing.LeaderTimeout)
+// fetchLeader reads from the partition's leader. timeout limits each attempt.
+func (rd *Reader) fetchLeader(
+	ctx context.Context, p *fsm.Partition, req routing.Fetch, timeout time.Duration,
+) (f routing.FetchResult, err error) {
+	searchCtx, cancel := rd.polls.WithTimeout(ctx, max(routing.LeaderTimeout, timeout))
 	defer cancel()
 	var redirectErr error // set if the caller must read from another source
-	err = rd.router.OnLeader(searchCtx, routing.ReadOf(p, routing.QueryTimeout), func(ctx context.Context, t routing.Target) error {
+	err = rd.router.OnLeader(searchCtx, routing.ReadOf(p, timeout), func(ctx context.Context, t routing.Target) error {
 		f, err = t.Fetch(ctx, req)
 		if errors.Is(err, routing.ErrBelowLocalLogStart) || errors.Is(err, routing.ErrLocalLeader) {
 			redirectErr = err

@@ -42,6 +42,11 @@ type readQuery struct {
 	maxBytes  int
 	wait      time.Duration
 	isolation Isolation
+	// following allows the records that a leader has pushed to this node, whose ends may be old. It is set once the reader
+	// has waited for them, or will read on in any case.
+	following bool
+	// transferTime is how much longer than a query a fetch from the leader may take. It is at least the first wait.
+	transferTime time.Duration
 	// lease replaces that of the response for a read from the local replica, unless it is nil.
 	lease *buffers.Lease
 }

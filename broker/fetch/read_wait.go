@@ -10,11 +10,12 @@ import (
 	"github.com/streamhouse/streamhouse/shard"
 )
 
-// This file waits for the next record of a partition. A wait is only a hint at when to read again: it may end early, and
-// it proves nothing if it times out. The guarantee that a read sees every acknowledged write rests on readNow alone,
-// which reports the end of a partition only after its own query to the leader.
+// This file waits for the next record of a partition. A wait is only a hint at when to read again: it may end early,
+// and it proves nothing if it times out. The guarantee that a read sees every acknowledged write rests on readNow
+// alone, which reports the end of a partition only after its own query to the leader.
 
-// pollRecheckInterval is how long a long poll waits before it reads again, which also shows whether its topic still exists.
+// pollRecheckInterval is how long a long poll waits before it reads again, which also shows whether its topic still
+// exists.
 const pollRecheckInterval = 5 * time.Second
 
 // awaitRecord waits for at most d, until a read at q.offset is worth repeating. A follower does not wait for its own
@@ -31,14 +32,22 @@ func (rd *Reader) awaitRecord(ctx context.Context, p *fsm.Partition, q readQuery
 	return pause.For(ctx, readRetryDelay) // The next read finds the cause. If it succeeds, the pause prevents a busy loop.
 }
 
-// canJoinWait reports whether a long poll may start with its wait, which saves it a query to another node. That requires
-// an offset that is known to be valid, and a connection to the leader, which ends the wait if it has a record.
+// canJoinWait reports whether a long poll may start with its wait, which saves it a query to another node. That
+// requires an offset that is known to be valid, and a connection to the leader, which ends the wait if it has a record.
 func (rd *Reader) canJoinWait(p *fsm.Partition, q readQuery) bool {
 	if _, leads := rd.router.LocalLeader(p.Shard); leads || !rd.tails.Connected(p.Shard) {
 		return false
 	}
 	known := rd.knownEnds(p)
 	return q.offset >= q.end(p, known) && q.offset <= known.HighWatermark
+}
+
+// pushed returns the records with which the leader has ended a wait at q.offset, if the read may use them.
+func (rd *Reader) pushed(p *fsm.Partition, q readQuery) (routing.FetchResult, bool) {
+	if !q.following {
+		return routing.FetchResult{}, false
+	}
+	return rd.tails.Recent(p, q.isolation, q.offset, q.maxBytes)
 }
 
 // knownEnds returns the highest ends of a partition that this node has seen.

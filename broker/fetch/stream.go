@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -47,8 +48,8 @@ type StreamOptions struct {
 	Responses *inflight.Limiter
 }
 
-// StreamClient is the protocol of a stream. The methods that send are never called concurrently, and may block while the
-// client does not read.
+// StreamClient is the protocol of a stream. The methods that send are never called concurrently, and may block while
+// the client does not read.
 type StreamClient interface {
 	// Recv returns the next request, or io.EOF if there will be none. It must return once ServeStream's caller has.
 	Recv() (StreamUpdate, error)
@@ -79,7 +80,7 @@ type stream struct {
 	topics  map[string]map[int32]*streamCursor
 	lanes   map[laneKey]*lane
 	credit  credit
-	// reservedBytes is the total size limit of the running reads.
+	// reservedBytes is the total size limit of the running reads that are not blocked.
 	reservedBytes int64
 	lastTicket    uint64
 }
@@ -187,8 +188,8 @@ func (rd *Reader) ledShards() (numbers []uint32) {
 	return numbers
 }
 
-// runChecks closes the cursors whose topics have been deleted or denied. It returns when ctx is done, or when the caller
-// may not use a stream at all anymore.
+// runChecks closes the cursors whose topics have been deleted or denied. It returns when ctx is done, or when the
+// caller may not use a stream at all anymore.
 func (s *stream) runChecks(ctx context.Context) error {
 	var checked *fsm.View
 	for {
@@ -203,8 +204,13 @@ func (s *stream) runChecks(ctx context.Context) error {
 		s.mu.Unlock()
 		view := s.rd.meta.View()
 		for _, topic := range topics {
-			if denied := s.rd.stillMayRead(ctx, topic, s.Group); denied != nil || view != checked {
+			denied := s.rd.stillMayRead(ctx, topic, s.Group)
+			if denied != nil || view != checked {
 				s.checkTopic(topic, denied)
+			}
+			if _, exists := view.Topic(topic); exists && denied == nil { // The client is a reader even if it has caught up.
+				auth.ClientRow(ctx).CountRead(topic, 0, 0)
+				auth.ClientRow(ctx).UseGroup(s.Group)
 			}
 		}
 		checked = view

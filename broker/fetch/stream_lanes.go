@@ -4,22 +4,33 @@ import (
 	"cmp"
 	"container/list"
 	"context"
+	"errors"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // The queued cursors of a stream run in the order in which they were queued, and a cursor with more records goes to the
 // back after each read. Partitions therefore take turns.
 //
 // A single queue would not do, because a read can block for seconds, if a shard has no leader or the object store is
-// down. The cursors are divided into lanes by what they may wait for. A lane has a limited number of workers and at most
-// half of the stream's window, so a blocked lane does not stop the others.
+// down. The cursors are divided into lanes by what they may wait for. A lane has a limited number of workers, so a
+// blocked lane does not stop the others.
+//
+// A running read reserves credit, so that the stream reads no more than it may send. A lane reserves at most half of
+// the window, and a read that blocks gives its credit back to the other lanes. Its result is dropped if they have used
+// it.
 
 const (
-	// maxStreamReadBytes limits the total size of a stream's running reads.
+	// blockedAfter is how long a read keeps the stream's credit reserved.
+	blockedAfter = 250 * time.Millisecond
+	// maxStreamReadBytes limits the total size of a stream's reads that are running and not blocked.
 	maxStreamReadBytes = 16 << 20
 	// minShareBytes is the smallest share of a lane that a read gets, unless the credit is lower.
 	minShareBytes = 64 << 10
-	// shardWorkers limits the concurrent reads in a lane, except for those from the object store. These spend most of their
-	// time waiting, and are limited by historyWorkers.
+	// shardWorkers limits the concurrent reads in a lane, except for those from the object store. These spend most of
+	// their time waiting, and are limited by historyWorkers.
 	shardWorkers   = 4
 	historyWorkers = 32
 )
@@ -38,8 +49,8 @@ type lane struct {
 	queue         list.List // of *streamCursor
 	workers       int
 	reservedBytes int64
-	// outage is the error of a read that found no leader. It also applies to the cursors with tickets up to outageTicket,
-	// which have waited at the same time. Otherwise, each of them would search for just as long.
+	// outage is the error of a read that found no leader or no object store. It also applies to the cursors with tickets
+	// up to outageTicket, which have waited at the same time. Otherwise, each of them would block for just as long.
 	outage       error
 	outageTicket uint64
 }
@@ -51,6 +62,15 @@ func (l *lane) maxWorkers() int {
 	return shardWorkers
 }
 
+// isOutage reports whether the error of a read concerns the whole lane, and not only its partition.
+func (l *lane) isOutage(err error) bool {
+	e := reason.Of(err)
+	if l.key == historyLane {
+		return e.Reason == reason.ObjectStoreUnavailable
+	}
+	return l.key >= 0 && e.Reason == reason.NoLeader && !errors.Is(err, errReadAgain) && !locate.IsMoved(e.Cause)
+}
+
 // job is the next step of a running cursor.
 type job struct {
 	*streamCursor
@@ -59,6 +79,7 @@ type job struct {
 	from     *lane
 	maxBytes int
 	outage   error
+	released bool // maxBytes no longer counts in stream.reservedBytes
 }
 
 // mayRun reports whether a cursor has something to do, apart from the stream's credit.
@@ -113,8 +134,8 @@ func (s *stream) dispatchLocked() {
 	}
 }
 
-// nextJobLocked takes the cursor that has been queued longest, among the lanes that can run one. It returns nil if there
-// is none.
+// nextJobLocked takes the cursor that has been queued longest, among the lanes that can run one. It returns nil if
+// there is none.
 func (s *stream) nextJobLocked() *job {
 	for s.ctx.Err() == nil {
 		var c *streamCursor
@@ -157,6 +178,22 @@ func (s *stream) startLocked(c *streamCursor, from *lane) *job {
 	c.state = running
 	j.ctx, c.interrupt = context.WithCancel(s.trace.next(s.ctx))
 	return j
+}
+
+// releaseLocked ends the reservation of the stream's credit for a job. It is idempotent.
+func (s *stream) releaseLocked(j *job) {
+	if !j.released {
+		j.released = true
+		s.reservedBytes -= int64(j.maxBytes)
+	}
+}
+
+// releaseBlocked lets other lanes use the credit of a job that is still running.
+func (s *stream) releaseBlocked(j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.releaseLocked(j)
+	s.dispatchLocked()
 }
 
 // laneBytes returns the limit on the total size of the running reads in a lane.

@@ -55,12 +55,11 @@ const (
 	closed
 )
 
-// streamCursor is the state of a Cursor. While it is running, position and reported belong to its worker.
+// streamCursor is the state of a Cursor. While it is running, position belongs to its worker.
 type streamCursor struct {
 	Cursor
 
 	position *cursor // nil until a worker has authorized the read and found the partition
-	reported bool    // the first response has been sent
 	state    cursorState
 	paused   bool
 	credit   credit
@@ -203,17 +202,32 @@ func (s *stream) parkLocked(c *streamCursor) {
 		return
 	}
 	c.interrupt = s.rd.tails.Watch(s.rd.locator.Relocate(at.ref.Partition), at.isolation, at.offset, func(err error) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if c.state == parked {
-			c.state, c.interrupt, c.failure = idle, nil, err
-			s.scheduleLocked(c)
-			s.dispatchLocked()
-		}
+		s.wake(c, err)
 	})
 	if c.interrupt == nil {
 		s.scheduleLocked(c)
 	} else {
 		c.state = parked
 	}
+}
+
+// wake queues a parked cursor. It runs on a session that other clients share, and so does not wait while this stream
+// applies a large request. The goroutine that waits instead needs no join, because it ignores a closed cursor.
+func (s *stream) wake(c *streamCursor, err error) {
+	wakeAndUnlock := func() {
+		defer s.mu.Unlock()
+		if c.state == parked {
+			c.state, c.interrupt, c.failure = idle, nil, err
+			s.scheduleLocked(c)
+			s.dispatchLocked()
+		}
+	}
+	if s.mu.TryLock() {
+		wakeAndUnlock()
+		return
+	}
+	go func() {
+		s.mu.Lock()
+		wakeAndUnlock()
+	}()
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -43,7 +45,7 @@ func (s *stream) finish(j *job, atEnd bool, err error) *job {
 	defer s.mu.Unlock()
 	j.from.workers--
 	j.from.reservedBytes -= int64(j.maxBytes)
-	s.reservedBytes -= int64(j.maxBytes)
+	s.releaseLocked(j)
 	if c := j.streamCursor; c.state != closed {
 		s.detachLocked(c)
 		switch {
@@ -52,7 +54,7 @@ func (s *stream) finish(j *job, atEnd bool, err error) *job {
 		case errors.Is(err, errNotSent):
 			s.queueLocked(c, c.ticket)
 		case err != nil:
-			if j.outage == nil && j.from.key >= 0 && reason.Of(err).Reason == reason.NoLeader {
+			if j.outage == nil && j.from.isOutage(err) {
 				j.from.outage, j.from.outageTicket = err, s.lastTicket
 			}
 			s.failLocked(c, err)
@@ -69,6 +71,8 @@ func (s *stream) finish(j *job, atEnd bool, err error) *job {
 
 // read reads once at a cursor and sends the result. It reports whether the cursor has reached the end of its partition.
 func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
+	defer grpcserver.RecoverPanic(&err)
+	defer time.AfterFunc(blockedAfter, func() { s.releaseBlocked(j) }).Stop()
 	if err := s.rd.auth.Wait(ctx, s.rd.auth.Delay(ctx)); err != nil {
 		return false, err
 	}
@@ -83,7 +87,7 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 		return false, err
 	}
 	at := j.position
-	if j.outage != nil && at.offset >= s.Isolation.End(s.rd.knownEnds(at.ref.Partition)) {
+	if j.outage != nil && (j.from.key == historyLane || at.offset >= s.Isolation.End(s.rd.knownEnds(at.ref.Partition))) {
 		return false, j.outage
 	}
 	ctx, response := s.Responses.WithResponse(ctx)
@@ -93,7 +97,7 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 		return false, err
 	}
 	end := f.HighWatermark
-	if len(f.Batches) == 0 && f.Offset == at.offset && j.reported {
+	if len(f.Batches) == 0 && f.Offset == at.offset && at.following {
 		return at.offset >= end, nil
 	}
 	if !s.awaitTurn(ctx) {
@@ -112,15 +116,18 @@ func (c *cursor) readWithin(ctx context.Context, timeout time.Duration, maxBytes
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(timeout, cancel).Stop()
-	f, err := c.rd.readVisible(readCtx, c.ref, readQuery{offset: c.offset, maxBytes: maxBytes, isolation: c.isolation}, c.end)
+	f, err := c.rd.readVisible(readCtx, c.ref, readQuery{
+		offset: c.offset, maxBytes: maxBytes, isolation: c.isolation, following: c.following,
+		transferTime: routing.LeaderTimeout - routing.QueryTimeout,
+	}, c.end)
 	if err != nil && readCtx.Err() != nil && ctx.Err() == nil && reason.Of(err).Reason == reason.Canceled {
 		err = reason.New(reason.DeadlineExceeded, "the read at offset %d did not finish within %s", c.offset, timeout)
 	}
 	return f, err
 }
 
-// awaitTurn acquires s.turn for a worker that holds records. It returns false if the worker should drop them instead, so
-// that a client that stops reading holds only the responses that gRPC has accepted.
+// awaitTurn acquires s.turn for a worker that holds records. It returns false if the worker should drop them instead,
+// so that a client that stops reading holds only the responses that gRPC has accepted.
 func (s *stream) awaitTurn(ctx context.Context) bool {
 	select {
 	case s.turn <- struct{}{}:
@@ -157,7 +164,7 @@ func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *infli
 		if err != nil {
 			return next, 0, err
 		}
-		j.reported = true
+		j.position.following = true
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.credit.add(-int64(used))

@@ -29,11 +29,12 @@ const (
 
 var (
 	errSessionUnused = errors.New("the session has no readers")
+	errSilent        = reason.Sentinel(reason.NoLeader, "the leader has stopped sending heartbeats")
 	errUnusedWaits   = errors.New("the session has too many waits without readers")
 )
 
-// tailSession has the waits of this node at the leader of one shard, which may be this node too. It repeats them at each
-// new leader, so its readers notice a failover only if it takes LeaderTimeout. Tails.mu guards its fields.
+// tailSession has the waits of this node at the leader of one shard, which may be this node too. It repeats them at
+// each new leader, so its readers notice a failover only if it takes LeaderTimeout. Tails.mu guards its fields.
 type tailSession struct {
 	*Tails
 
@@ -112,12 +113,19 @@ func (s *tailSession) run() {
 		return
 	}
 	s.mu.Lock()
-	waits := s.waits
-	s.waits = nil
 	delete(s.sessions, s.shard)
 	s.mu.Unlock()
+	s.wakeAll(reason.Outage(NoLeader(s.shard, err)))
+}
+
+// wakeAll ends all waits.
+func (s *tailSession) wakeAll(err error) {
+	s.mu.Lock()
+	waits := s.waits
+	s.waits, s.readers = make(map[tailKey]*sharedWait), 0
+	s.mu.Unlock()
 	for _, w := range waits {
-		w.wake(reason.Outage(NoLeader(s.shard, err)))
+		w.wake(err)
 	}
 }
 
@@ -203,9 +211,9 @@ func (s *tailSession) attempt(ctx context.Context, t Target, heartbeat func() er
 func (s *tailSession) stream(ctx context.Context, t Target, heartbeat func() error) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	silence := time.AfterFunc(tailSilence, cancel)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(tailSilence, func() { cancel(errSilent) })
 	defer silence.Stop()
 	stream, err := t.client.AwaitTails(ctx)
 	if err != nil {
@@ -217,6 +225,11 @@ func (s *tailSession) stream(ctx context.Context, t Target, heartbeat func() err
 	for {
 		res, err := stream.Recv()
 		if err != nil {
+			if connected, _ := s.state(s.shard); connected && errors.Is(context.Cause(ctx), errSilent) {
+				// The link may be too slow for a response, which the next attempt would only request again. The readers'
+				// own fetches have more time, and report an error if that is not enough.
+				s.wakeAll(nil)
+			}
 			return grpcserver.FromStatus(err, true)
 		}
 		silence.Reset(tailSilence)
@@ -228,8 +241,8 @@ func (s *tailSession) stream(ctx context.Context, t Target, heartbeat func() err
 	}
 }
 
-// sendRequests sends waits until ctx is done or the stream has failed, in which case Recv returns the cause. It sends the
-// first request even without waits, because the leader needs the shard.
+// sendRequests sends waits until ctx is done or the stream has failed, in which case Recv returns the cause. It sends
+// the first request even without waits, because the leader needs the shard.
 func sendRequests(ctx context.Context, stream nodev1.NodeService_AwaitTailsClient, shard uint32, unsent *waitQueue[tailWait]) {
 	for {
 		req := &nodev1.AwaitTailsRequest{Shard: shard}
@@ -279,7 +292,9 @@ func (s *tailSession) poll(ctx context.Context, t Target, heartbeat func() error
 
 // pollOne fetches until it can end a wait.
 func (s *tailSession) pollOne(ctx context.Context, t Target, w tailWait) error {
-	req := Fetch{PartitionID: w.partitionID, Offset: w.offset, MaxBytes: maxTailBytes, WaitMs: LeaderTimeout.Milliseconds(), Committed: w.committed}
+	req := Fetch{
+		PartitionID: w.partitionID, Offset: w.offset, MaxBytes: maxTailBytes, WaitMs: LeaderTimeout.Milliseconds(), Committed: w.committed,
+	}
 	for {
 		fetchCtx, cancel := context.WithTimeout(ctx, LeaderTimeout+QueryTimeout)
 		f, err := t.Fetch(fetchCtx, req)

@@ -65,7 +65,9 @@ type tailWait struct {
 
 // NewTails returns the shared waits of a node. Its sessions start on demand, and stop when the polls end.
 func NewTails(router *Router, marks *Watermarks, polls *Polls) *Tails {
-	return &Tails{router: router, marks: marks, polls: polls, recent: lru.New[tailWait, FetchResult](), sessions: make(map[uint32]*tailSession)}
+	return &Tails{
+		router: router, marks: marks, polls: polls, recent: lru.New[tailWait, FetchResult](), sessions: make(map[uint32]*tailSession),
+	}
 }
 
 // Wait blocks until all sessions have stopped. The polls must have ended.
@@ -77,8 +79,8 @@ func (t *Tails) Wait() {
 }
 
 // Watch calls wake once, when a partition may have a record at offset, or has moved. If the shard has had no leader for
-// LeaderTimeout, wake gets an error. wake must not block, and may be called even after stop. It is never called once the
-// polls have ended. isolation is ReadCommitted or ReadUncommitted.
+// LeaderTimeout, wake gets an error. wake must not block, and may be called even after stop. It is never called once
+// the polls have ended. isolation is ReadCommitted or ReadUncommitted.
 //
 // If this node already knows of such a record, Watch does nothing and returns nil.
 func (t *Tails) Watch(p *fsm.Partition, isolation Isolation, offset int64, wake func(error)) (stop func()) {
@@ -138,7 +140,8 @@ func (t *Tails) Connected(shard uint32) bool {
 	return connected
 }
 
-// state reports whether a shard's session is connected. If its last attempt to connect has failed, it returns the error.
+// state reports whether a shard's session is connected. If its last attempt to connect has failed, it returns the
+// error.
 func (t *Tails) state(shard uint32) (connected bool, outage error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -148,8 +151,8 @@ func (t *Tails) state(shard uint32) (connected bool, outage error) {
 	return false, nil
 }
 
-// Recent returns the batches with which a leader has ended a wait at offset, up to maxBytes but at least one. Other readers
-// share them, so the caller must not modify the result.
+// Recent returns the batches with which a leader has ended a wait at offset, up to maxBytes but at least one. Other
+// readers share them, so the caller must not modify the result.
 func (t *Tails) Recent(p *fsm.Partition, isolation Isolation, offset int64, maxBytes int) (FetchResult, bool) {
 	if offset < p.CompactedEnd { // The records may have been removed since.
 		return FetchResult{}, false

@@ -56,8 +56,8 @@ func (r *readStream) serve() error {
 	return r.broker.Reader().ServeStream(r.stream.Context(), opts, updateFromProto(first), r)
 }
 
-// recv returns the next request. The limit on requests in flight does not reject it, because the stream keeps no request,
-// and producers that reach the limit must not end the streams of consumers.
+// recv returns the next request. The limit on requests in flight does not reject it, because the stream keeps no
+// request, and producers that reach the limit must not end the streams of consumers.
 func (r *readStream) recv() (*streamhousev1.ConsumePartitionsRequest, error) {
 	req, err := r.stream.Recv()
 	if err != nil {
@@ -94,7 +94,9 @@ func updateFromProto(req *streamhousev1.ConsumePartitionsRequest) fetch.StreamUp
 }
 
 // SendRecords implements fetch.StreamClient.
-func (r *readStream) SendRecords(c *fetch.Cursor, f *fetch.ReadResult, response *inflight.Response) (next int64, records, used int, err error) {
+func (r *readStream) SendRecords(
+	c *fetch.Cursor, f *fetch.ReadResult, response *inflight.Response,
+) (next int64, records, used int, err error) {
 	res := &streamhousev1.ConsumePartitionsResponse{
 		CursorId: c.ID, Topic: c.Topic, Partition: c.Partition,
 		HighWatermark: f.HighWatermark, LogStartOffset: f.LogStart, LastStableOffset: f.Ends.LastStable, LogEndOffset: f.Ends.HighWatermark,

@@ -3,10 +3,12 @@ package grpc
 import (
 	"context"
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -29,7 +32,8 @@ type (
 	partitionsOptions  = streamhousev1.ConsumePartitionsOptions
 )
 
-// streamNode is a fixture that serves gRPC. The even partitions of its topic t are in shard 0, and the odd ones in shard 1.
+// streamNode is a fixture that serves gRPC. The even partitions of its topic t are in shard 0, and the odd ones in
+// shard 1.
 type streamNode struct {
 	*fixture
 
@@ -154,7 +158,8 @@ func TestStreamFollowsManyPartitions(t *testing.T) {
 		s.expect(0, "3:c", "2:d")
 		n.store(t, 1, "e")
 		res := s.within(0)[0]
-		require.Equal(t, []any{"t", int32(1), int64(3), int64(3)}, []any{res.GetTopic(), res.GetPartition(), res.GetNextOffset(), res.GetHighWatermark()})
+		require.Equal(t, []any{"t", int32(1), int64(3), int64(3)},
+			[]any{res.GetTopic(), res.GetPartition(), res.GetNextOffset(), res.GetHighWatermark()})
 
 		n.broker.Reader().EndPolls()
 		requireFailure(t, s.end(), codes.Unavailable, "SHUTTING_DOWN")
@@ -359,7 +364,7 @@ func TestHungObjectStoreLeavesTheOthers(t *testing.T) {
 		n.store(t, 100, "new")
 		s.expect(0, "101:new")
 		timedOut := s.within(10 * time.Second)
-		require.NotEmpty(t, timedOut)
+		require.Len(t, timedOut, 100, "the cursors that were queued share the error")
 		for _, res := range timedOut {
 			require.Equal(t, streamhousev1.ErrorReason_ERROR_REASON_OBJECT_STORE_UNAVAILABLE, res.GetError().GetReason())
 		}
@@ -370,6 +375,20 @@ func TestHungObjectStoreLeavesTheOthers(t *testing.T) {
 			c.Id += 1000
 		}
 		require.Len(t, s.send(&partitionsRequest{Open: again}).within(instantly), 100, "replacing a cursor cancels its read")
+	})
+}
+
+// Two blocked lanes reserve the whole window between them.
+func TestBlockedReadsGiveBackTheirCredit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newStreamNode(t, true, 4, Config{})
+		n.store(t, 3, "old")
+		n.Upload(t, n.topic.PartitionIDs[3], 1)
+		n.History.Set(func() { n.History.Hangs = true })
+		n.Shards[1].Set(func() { n.Shards[1].LeaderID = "" })
+		all := cursors(4)
+		open := []*streamhousev1.Cursor{all[1], all[3], all[0]}
+		n.open(t, &partitionsRequest{Options: &partitionsOptions{WindowBytes: 1 << 10}, Open: open}).expect(time.Second, "1:")
 	})
 }
 
@@ -408,6 +427,20 @@ func TestStreamSendsHeartbeats(t *testing.T) {
 	})
 }
 
+func TestIdleCursorCountsAsAReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, Config{})
+		table := c.broker.Auth().Clients()
+		var wg sync.WaitGroup
+		t.Cleanup(wg.Wait)
+		wg.Go(func() { _ = table.Run(t.Context()) })
+		(&streamNode{client: c.client}).open(t, &partitionsRequest{Open: cursors(1)}).expect(10*time.Minute, "1:")
+		listed := slices.Collect(maps.Values(brokertest.ListClients(table)))
+		require.Len(t, listed, 1)
+		require.WithinDuration(t, time.Now(), time.UnixMilli(listed[0].GetTopics()[0].GetLastReadMs()), time.Minute)
+	})
+}
+
 func TestInvalidRequestEndsTheStream(t *testing.T) {
 	n := newStreamNode(t, true, 2, Config{MaxRequestBytes: 1 << 10})
 	for field, requests := range map[string][]*partitionsRequest{
@@ -430,7 +463,8 @@ func TestInvalidRequestEndsTheStream(t *testing.T) {
 	requireFailure(t, n.open(t, &partitionsRequest{Open: cursors(150)}).end(), codes.InvalidArgument, "REQUEST_TOO_LARGE")
 }
 
-// Without a window, only gRPC's flow control stops the stream. Its workers must then give their memory to other clients.
+// Without a window, only gRPC's flow control stops the stream. Its workers must then give their memory to other
+// clients.
 func TestUnreadStreamHoldsLittleMemory(t *testing.T) {
 	const bytes = 200 << 10
 	synctest.Test(t, func(t *testing.T) {

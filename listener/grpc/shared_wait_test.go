@@ -147,3 +147,35 @@ func TestUnusedWaitsLeaveTheLeader(t *testing.T) {
 		require.Zero(t, n.Shards[1].Watchers())
 	})
 }
+
+// The ends that came with pushed records say nothing about the writes that were acknowledged since.
+func TestPushedRecordsDoNotHideLaterWrites(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
+		s := n.open(t, &partitionsRequest{Open: cursors(2)[1:]})
+		s.expect(instantly, "2:")
+		s.send(&partitionsRequest{Pause: []uint64{2}}).expect(instantly)
+		n.store(t, 1, "a")
+		s.expect(instantly)
+		n.store(t, 1, "b")
+		res, err := n.Consume(t.Context(), &streamhousev1.ConsumeRequest{Topic: "t", Partition: 1, MaxWait: durationpb.New(time.Second)})
+		require.NoError(t, err)
+		require.Equal(t, "a b", values(res.GetRecords()))
+		n.open(t, &partitionsRequest{Open: cursors(2)[1:]}).expect(instantly, "2:a b")
+	})
+}
+
+// The record takes three seconds, which is longer than a query may take and than a session may be silent.
+func TestWaitingReadersGetRecordsOverANarrowLink(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
+		n.Peers["n2"].TimePerByte = 15 * time.Microsecond
+		records := follow(t, n, 2)
+		s := n.open(t, &partitionsRequest{Open: cursors(2)[1:]})
+		s.expect(time.Second, "2:")
+		value := strings.Repeat("x", 200_000)
+		n.store(t, 1, value)
+		s.expect(6*time.Second, "2:"+value)
+		require.Equal(t, int64(2), records.Load())
+	})
+}
