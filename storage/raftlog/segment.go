@@ -24,6 +24,8 @@ type segment struct {
 	// staleEnd is the position up to which the file may hold bytes from its previous use or from a torn write. It is
 	// accessed only by the goroutine that writes.
 	staleEnd int64
+	// zeroedEnd is the position up to which zerosAhead has filled the file. Only the goroutine that writes uses it too.
+	zeroedEnd int64
 
 	scanned []scannedEntry // result of the scan in open; released by wal.visit
 }
@@ -143,10 +145,33 @@ func (s *segment) write(f *frames) (from, end int64, err error) {
 	from = max(s.end, segmentHeaderBytes)
 	end = from + int64(f.bytes()) + frameHeaderBytes
 	bufs = append(f.appendTo(bufs), encodeCommit(crc), zeros[:pageBytes-end%pageBytes])
+	bufs = s.zerosAhead(bufs, end-from, (end/pageBytes+1)*pageBytes)
 	if err := writeVector(s.file, bufs, s.end); err != nil {
 		return 0, 0, err
 	}
 	return from, end, s.file.Sync()
+}
+
+const (
+	// A write of up to smallWriteBytes is followed by zeroAheadBytes of zeros, if it reaches a new part of its file.
+	smallWriteBytes = 32 << 10
+	zeroAheadBytes  = 256 << 10
+)
+
+// zerosAhead appends zeros to a small write of n bytes whose last page ends at pageEnd, if that page was never written.
+//
+// The file system has only reserved such a page. The first fsync of the page must also update the file's extents, which
+// costs another wait for the disk. With the zeros, one fsync does that for many small writes. A large write already
+// spreads the cost over many pages, and the zeros would only double its size.
+func (s *segment) zerosAhead(bufs [][]byte, n, pageEnd int64) [][]byte {
+	if n > smallWriteBytes || pageEnd <= max(s.zeroedEnd, s.staleEnd) {
+		return bufs
+	}
+	limit := min(pageEnd+zeroAheadBytes, int64(s.SizeLimit))
+	for s.zeroedEnd = pageEnd; s.zeroedEnd+pageBytes <= limit; s.zeroedEnd += pageBytes {
+		bufs = append(bufs, zeros[:])
+	}
+	return bufs
 }
 
 // recordWrite records a completed write of f between the positions from and end.
