@@ -88,6 +88,7 @@ func listConfig(ctx context.Context, cfg *Config, t *table) (*memberlist.Config,
 	mc.Delegate, mc.Events, mc.Alive, mc.Merge, mc.Conflict = d, d, d, d, d
 	mc.Transport = cfg.Transport
 	mc.UDPBufferSize -= certs.PacketOverhead
+	mc.EnableCompression = false // It allocates 64 KiB for each probe of a few bytes. Compressed messages are still accepted.
 	mc.TCPTimeout = streamTimeout
 	mc.ProbeInterval = cfg.ProbeInterval
 	mc.ProbeTimeout = min(cfg.ProbeInterval/2, maxProbeTimeout)

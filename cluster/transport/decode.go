@@ -14,6 +14,8 @@ const (
 	maxEntries = 1024
 	// packCount masks the count in the first byte of a short map or array.
 	packCount = 0x0f
+	// packLength masks the length in the first byte of a short string.
+	packLength = 0x1f
 )
 
 var errMalformedAppend = errors.New("malformed AppendEntries")
@@ -68,7 +70,7 @@ func (d *decoder) fields(readValue func() error) error {
 		return errMalformedAppend
 	}
 	for range first & packCount {
-		if err := d.values.Decode(&d.name); err != nil {
+		if err := d.readName(); err != nil {
 			return err
 		}
 		if err := readValue(); err != nil {
@@ -76,6 +78,21 @@ func (d *decoder) fields(readValue func() error) error {
 		}
 	}
 	return nil
+}
+
+// readName reads the name of a field. Every release sends short strings, which need none of the library's reflection.
+func (d *decoder) readName() error {
+	first, err := d.in.Peek(1)
+	if err != nil || first[0]&^packLength != packString {
+		return d.values.Decode(&d.name)
+	}
+	b, err := d.in.Peek(1 + int(first[0]&packLength))
+	if err != nil {
+		return err
+	}
+	d.name = append(d.name[:0], b[1:]...)
+	_, err = d.in.Discard(len(b))
+	return err
 }
 
 // requestField returns the destination for a field's value. Unknown fields from later versions are discarded.

@@ -23,10 +23,15 @@ func (r *RaftTransport) AnnounceCommit(index, term uint64) {
 	defer r.mu.Unlock()
 	r.announcedIndex, r.announcedTerm = index, term
 	for _, p := range r.pipelines {
-		select {
-		case p.announced <- struct{}{}:
-		default:
-		}
+		p.scheduleNoticeLocked()
+	}
+}
+
+// scheduleNoticeLocked starts the delay of a notice for the announced entry, unless that of an earlier one is running.
+func (p *pipeline) scheduleNoticeLocked() {
+	if p.noticeIndex == 0 {
+		p.noticeIndex = p.owner.announcedIndex
+		p.noticeDue.Reset(p.owner.noticeDelay())
 	}
 }
 
@@ -47,34 +52,37 @@ func (r *RaftTransport) lastAnnounced() (index, term uint64) {
 	return r.announcedIndex, r.announcedTerm
 }
 
-// sendNotices sends the commit notices of a pipeline until it is closed. Its first round covers an entry that was
-// announced before the pipeline opened.
+// sendNotices sends the commit notices of a pipeline until it is closed. It sleeps through their delays, instead of
+// waking up for each commit.
 func (p *pipeline) sendNotices() {
+	r := p.owner
 	for {
-		index, _ := p.owner.lastAnnounced()
-		if p.owner.cfg.Group != Metadata {
-			select {
-			case <-time.After(p.owner.noticeDelay()):
-			case <-p.closed:
-				return
-			}
-		}
-		p.sendNotice(index)
 		select {
-		case <-p.announced:
+		case <-p.noticeDue.C:
 		case <-p.closed:
 			return
 		}
+		r.mu.Lock()
+		index := p.noticeIndex
+		if p.noticeIndex = 0; r.announcedIndex > index {
+			p.scheduleNoticeLocked()
+		}
+		r.mu.Unlock()
+		p.sendNotice(index)
 	}
 }
 
-// noticeDelay returns shardNoticeDelay. A leader that holds back its entries also waits for its next two chances to propose
-// one, because each of them would otherwise be followed by a notice.
+// noticeDelay returns how long a notice waits. A leader that holds back its entries also waits for its next two chances
+// to propose one, because each of them would otherwise be followed by a notice.
 func (r *RaftTransport) noticeDelay() time.Duration {
-	if r.commitDelay == nil {
+	switch {
+	case r.cfg.Group == Metadata:
+		return 0
+	case r.commitDelay == nil:
 		return shardNoticeDelay
+	default:
+		return shardNoticeDelay + 2*r.commitDelay()
 	}
-	return shardNoticeDelay + 2*r.commitDelay()
 }
 
 // sendNotice sends a request without entries, unless the follower has been told that the entry at index is committed.

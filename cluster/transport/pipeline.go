@@ -22,7 +22,8 @@ type pipeline struct {
 	sendMu      iomutex.Mutex // guards the writing side of conn, and keeps sent in the order of the writes
 	lastSentAt  time.Time     // guarded by sendMu
 	lastAskedAt time.Time     // guarded by sendMu; when Raft last passed a request
-	announced   chan struct{} // capacity 1; wakes sendNotices
+	noticeDue   *time.Timer   // wakes sendNotices
+	noticeIndex uint64        // guarded by owner.mu; the entry whose notice is waiting, or 0
 	mustRepeat  atomic.Bool   // see repeatCommitIndex
 	failed      atomic.Bool   // a request has failed or was rejected
 	appendBytes atomic.Int64  // limits the size of the next request; see resize
@@ -39,13 +40,14 @@ var _ raft.AppendPipeline = (*pipeline)(nil)
 
 func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *pipeline {
 	p := &pipeline{
-		owner: r, follower: follower, conn: conn, sendMu: iomutex.New(), announced: make(chan struct{}, 1),
+		owner: r, follower: follower, conn: conn, sendMu: iomutex.New(), noticeDue: time.NewTimer(0),
 		completed: make(chan *appendCall), responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
 		sent: make(chan *appendCall, maxInflight-2), // The sender and the receiver each hold one more request.
 	}
 	p.appendBytes.Store(backlogBytes)
 	r.mu.Lock()
 	r.pipelines = append(r.pipelines, p)
+	p.scheduleNoticeLocked() // An entry may have been announced before the pipeline opened.
 	r.mu.Unlock()
 	p.done.Go(p.sendNotices)
 	p.done.Go(p.receive)

@@ -69,8 +69,9 @@ func (r *RaftTransport) serve(conn net.Conn) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel() // The peer no longer reads responses.
 	handled, done := make(chan handledRPC, maxPendingResponses), make(chan error, 1)
+	out := r.newResponder(conn)
 	go func() { // serve waits for this goroutine through done.
-		err := r.writeResponses(ctx, conn, handled)
+		err := out.writeQueued(ctx, handled)
 		_ = conn.Close() // Unblock the reader.
 		done <- err
 	}()
@@ -81,12 +82,18 @@ func (r *RaftTransport) serve(conn net.Conn) error {
 	for err == nil {
 		in.inRequest = false
 		var c handledRPC
-		if c, err = r.handleNext(buffered, dec, in); err == nil {
-			select {
-			case handled <- c:
-			case err = <-done:
-				return err
-			}
+		if c, err = r.handleNext(buffered, dec, in); err != nil {
+			break
+		}
+		if c.ackIndex == 0 && out.queued.Load() == 0 {
+			err = out.write(ctx, c) // Waking the other goroutine would cost more than a heartbeat or a commit notice does.
+			continue
+		}
+		out.queued.Add(1)
+		select {
+		case handled <- c:
+		case err = <-done:
+			return err
 		}
 	}
 	cancel()
@@ -165,40 +172,6 @@ func (r *RaftTransport) dispatch(rpc raft.RPC, submit func(raft.RPC) error) (raf
 	case <-r.stream.conns.closed:
 		return raft.RPCResponse{}, net.ErrClosed
 	}
-}
-
-// writeResponses writes each response once the entries that it acknowledges are durable.
-func (r *RaftTransport) writeResponses(ctx context.Context, conn net.Conn, handled <-chan handledRPC) error {
-	out := bufio.NewWriter(conn)
-	enc := codec.NewEncoder(out, msgpack())
-	var messages messageEncoder
-	for c := range handled {
-		resp, isAppend := c.response.Response.(*raft.AppendEntriesResponse)
-		if c.ackIndex > 0 && (!isAppend || resp.Success) {
-			if err := r.cfg.Log.AwaitSync(ctx.Done(), c.ackIndex); err != nil {
-				return err
-			}
-		}
-		if isAppend {
-			resp.LastLog = r.cfg.Log.OnDisk(resp.LastLog) // Leader transfers rely on this index.
-		}
-		reason := ""
-		if c.response.Error != nil {
-			reason = c.response.Error.Error()
-		}
-		if err := enc.Encode(reason); err != nil {
-			return err
-		}
-		message, err := messages.appendTo(out.AvailableBuffer(), anyResponse, c.response.Response)
-		if err != nil {
-			return err
-		}
-		_, _ = out.Write(message) // Flush returns the error.
-		if err := out.Flush(); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // msgpack returns the codec settings for the library's wire protocol.
