@@ -86,6 +86,7 @@ func (a *app) runNode(ctx context.Context, cfg config.Config) error {
 	}
 	observability.CaptureLibraries(n.Logger())
 	limitHeapHeadroom()
+	widenTimerSlack()
 	followMemoryLimit()
 	for err = n.Run(ctx); errors.Is(err, node.ErrRejoin); err = n.Run(ctx) {
 		n = n.Successor()
