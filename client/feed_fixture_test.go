@@ -14,6 +14,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -29,7 +30,9 @@ type observedFixture struct {
 }
 
 type observedNode struct {
-	frozen atomic.Bool // the node sends nothing more
+	frozen        atomic.Bool // the node sends nothing more
+	streamsFrozen atomic.Bool // like frozen, but unary requests succeed
+	unfitTrailer  atomic.Bool // unary responses report that the node is unfit
 	// streamErr, if not nil, ends a stream at its next response.
 	streamErr atomic.Pointer[error]
 	// reject, if not nil, runs before each unary request. Set it before the consumer starts.
@@ -76,6 +79,11 @@ func (n *observedNode) unary(ctx context.Context, req any, info *grpc.UnaryServe
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+	if n.unfitTrailer.Load() {
+		if err := grpc.SetTrailer(ctx, metadata.Pairs(streamhousev1.UnfitTrailer, "true")); err != nil {
+			return nil, err
+		}
+	}
 	if n.reject != nil {
 		if err := n.reject(req); err != nil {
 			return nil, err
@@ -106,7 +114,7 @@ func (s observedStream) RecvMsg(m any) error {
 }
 
 func (s observedStream) SendMsg(m any) error {
-	if s.node.frozen.Load() {
+	if s.node.frozen.Load() || s.node.streamsFrozen.Load() {
 		<-s.Context().Done()
 	}
 	if err := s.node.streamErr.Swap(nil); err != nil {

@@ -284,7 +284,7 @@ func TestConsumerFollowsTheLeader(t *testing.T) {
 		"transfer": {func(f *observedFixture) { f.cluster.Lead("t", 0, 1) }, 2500 * time.Millisecond},
 		"move":     {func(f *observedFixture) { f.cluster.Move("t", 0, 5, 1) }, 2500 * time.Millisecond},
 		"unfit":    {func(f *observedFixture) { f.cluster.Lead("t", 0, 1); f.nodes[0].Unfit.Store(true) }, 2500 * time.Millisecond},
-		"frozen":   {func(f *observedFixture) { f.cluster.Lead("t", 0, 1); f.observed[0].frozen.Store(true) }, 6500 * time.Millisecond},
+		"frozen":   {func(f *observedFixture) { f.cluster.Lead("t", 0, 1); f.observed[0].frozen.Store(true) }, 3500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testObserved(t, 1, func(t *testing.T, f *observedFixture) {

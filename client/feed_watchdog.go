@@ -12,15 +12,20 @@ import (
 )
 
 // A former leader still serves its cursors, but with an extra hop, and a sick one does so slowly or not at all. A
-// feed's watchdog therefore refreshes the metadata if the node is unfit, is silent for FetchMaxWait, or no longer lists
-// a shard in its heartbeats, and moves the cursors once the metadata names another leader. If the node stays silent,
-// the watchdog ends the feed.
+// feed's watchdog therefore refreshes the metadata if the node is unfit, is late with a heartbeat, or no longer lists
+// a shard in its heartbeats, and moves the cursors once the metadata names another leader. If the leader is unknown or
+// unreachable, the cursors leave a sick node for any other. If the node stays silent, the watchdog ends the feed.
 
 const (
 	// feedCheckInterval is the time between two checks of a feed.
 	feedCheckInterval = 500 * time.Millisecond
 	// maxHeartbeatInterval limits how long a feed takes to learn that its node is unfit or has lost a leadership.
 	maxHeartbeatInterval = time.Second
+	// suspectSilence is the silence after which a node counts as sick, however long FetchMaxWait is.
+	suspectSilence = maxHeartbeatInterval + time.Second
+	// busyGraceFactor multiplies the silence that ends a feed while its connection is busy. The limit must exist because
+	// the bytes may belong to other RPCs, which a proxy can pass to other nodes.
+	busyGraceFactor = 6
 	// leaderReviewInterval is how often a feed compares its cursors with the metadata without a reason. That finds a
 	// leader that has become reachable or is no longer avoided, and keeps the metadata fresh.
 	leaderReviewInterval = 5 * time.Second
@@ -59,9 +64,11 @@ func (f *feed) watch(ctx context.Context) error {
 	defer tick.Stop()
 	var (
 		silence           time.Duration // counts checks instead of the time, so that a pause of this process adds little
+		streamSilence     time.Duration // like silence, but only a complete message of the stream resets it
 		received, version uint64
 		unsettled         bool
 		reviewedAt        time.Time
+		ledChangedAt      = time.Now()
 	)
 	for {
 		select {
@@ -71,32 +78,48 @@ func (f *feed) watch(ctx context.Context) error {
 		}
 		health, cursors := f.takeHealth()
 		silence += feedCheckInterval
+		streamSilence += feedCheckInterval
+		if health.responded || health.emulated {
+			streamSilence = 0
+		}
 		// On a slow link, a heartbeat can wait for a long time behind a large response.
-		if total := f.node.receivedBytes.Load(); health.responded || health.emulated || total-received >= minProgressBytes {
+		if total := f.node.receivedBytes.Load(); streamSilence == 0 || total-received >= minProgressBytes {
 			silence, received = 0, total
 		}
 		overdue := silence - f.r.cfg.FetchMaxWait
 		switch {
 		case cursors == 0:
 			return errFeedRetired
-		case overdue+feedCheckInterval >= fetchGrace: // The silence began before the check that first counted it.
+		case overdue+feedCheckInterval >= fetchGrace, // The silence began before the check that first counted it.
+			streamSilence >= busyGraceFactor*(f.r.cfg.FetchMaxWait+fetchGrace):
 			return &Error{Code: codes.DeadlineExceeded, Message: f.node.addr + " did not respond in time"}
 		}
-		sick := overdue >= feedCheckInterval || f.node.unfit.Load()
+		sick := overdue >= feedCheckInterval || silence >= suspectSilence || f.node.unfit.Load()
 		if sick {
 			f.r.c.rotateFrom(f.node)
 		}
+		if health.ledChanged {
+			ledChangedAt = time.Now()
+		}
+		review := time.Since(reviewedAt) >= leaderReviewInterval
+		if review {
+			reviewedAt = time.Now()
+		}
+		// Behind a load balancer, the heartbeats can disagree with the metadata forever. Unless they have changed recently,
+		// only a review compares the two.
+		checkLed := review || time.Since(ledChangedAt) < leaderReviewInterval
 		// followLeaders visits every cursor, so it runs only if something may have changed.
 		current := f.r.c.metadataVersion.Load()
-		if sick || unsettled || health.ledChanged || current != version || time.Since(reviewedAt) >= leaderReviewInterval {
-			version, reviewedAt, unsettled = current, time.Now(), f.followLeaders(sick)
+		if sick || unsettled || health.ledChanged || current != version || review {
+			version, unsettled = current, f.followLeaders(sick, checkLed)
 		}
 	}
 }
 
 // followLeaders moves the cursors whose partitions have another leader. It refreshes the metadata of the shards whose
-// leader is in doubt, and reports whether there are any.
-func (f *feed) followLeaders(sick bool) (unsettled bool) {
+// leader is in doubt, and reports whether there are any. If checkLed is set, that includes the shards that the node
+// disowns.
+func (f *feed) followLeaders(sick, checkLed bool) (unsettled bool) {
 	r := f.r
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -114,9 +137,12 @@ func (f *feed) followLeaders(sick bool) (unsettled bool) {
 		leader, ok := leaders[shard]
 		if !ok {
 			leader = r.c.knownLeader(shard)
-			if sick || !r.c.hasLeader(shard) || leader == f.node && f.disownsLocked(shard) {
+			if sick || !r.c.hasLeader(shard) || checkLed && leader == f.node && f.disownsLocked(shard) {
 				unsettled = true
 				r.c.recheckLeaders(t.name) // The metadata of any of its topics names the shard's leader.
+			}
+			if sick && leader == nil {
+				leader = f.fitForwarder(shard)
 			}
 			if leader == f.node || leader != nil && leader.grpc.GetState() == connectivity.TransientFailure {
 				leader = nil
@@ -129,6 +155,16 @@ func (f *feed) followLeaders(sick bool) (unsettled bool) {
 		}
 	}
 	return unsettled
+}
+
+// fitForwarder returns the node that would get a new cursor of a shard. It returns nil if that node is unfit, because
+// the cursors would otherwise alternate between unfit nodes.
+func (f *feed) fitForwarder(shard uint32) *conn {
+	n, err := f.r.c.leader(shard, nil)
+	if err != nil || n.unfit.Load() {
+		return nil
+	}
+	return n
 }
 
 // disownsLocked reports whether the node's last heartbeat has omitted a shard.
