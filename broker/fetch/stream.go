@@ -98,7 +98,8 @@ func (rd *Reader) ServeStream(ctx context.Context, opts StreamOptions, first Str
 		cursors: make(map[uint64]*streamCursor), topics: make(map[string]map[int32]*streamCursor), lanes: make(map[laneKey]*lane),
 	}
 	// A read that has a deadline searches for a leader until then, but a cursor should report a missing one.
-	s.ctx, s.end = context.WithCancelCause(context.WithoutCancel(ctx))
+	streamCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	s.ctx, s.end = streamCtx, end
 	served, cancel := rd.polls.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(served, func() { s.end(served.Err()) })()
@@ -106,13 +107,13 @@ func (rd *Reader) ServeStream(ctx context.Context, opts StreamOptions, first Str
 		s.wg.Go(s.sendHeartbeats)
 	}
 	go s.receive(first) // It cannot be joined, because Recv may block until the caller has returned.
-	s.end(s.runChecks(s.ctx))
+	s.end(s.runChecks(streamCtx))
 	s.closeAll()
 	s.wg.Wait()
 	if rd.polls.Ended() {
 		return reason.New(reason.ShuttingDown, "the node is shutting down; open the cursors on another node")
 	}
-	return context.Cause(s.ctx)
+	return context.Cause(streamCtx)
 }
 
 func (o StreamOptions) validate() error {

@@ -137,7 +137,7 @@ func (s *partitionsStream) expect(d time.Duration, want ...string) {
 }
 
 func (s *partitionsStream) end() error {
-	for range s.responses { //nolint:revive // Only the error matters.
+	for range s.responses { // Only the error matters.
 	}
 	return s.err
 }
@@ -146,6 +146,7 @@ const instantly = 100 * time.Millisecond
 
 func TestStreamFollowsManyPartitions(t *testing.T) {
 	onEveryNode(t, 3, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.store(t, 0, "a")
 		n.store(t, 1, "b")
 		n.Upload(t, n.topic.PartitionIDs[1], 1)
@@ -168,6 +169,7 @@ func TestStreamFollowsManyPartitions(t *testing.T) {
 
 func TestStreamReturnsBatches(t *testing.T) {
 	onEveryNode(t, 1, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.store(t, 0, "a", "b")
 		res := n.open(t, &partitionsRequest{Options: &partitionsOptions{RecordBatches: true}, Open: cursors(1)}).within(instantly)[0]
 		require.Empty(t, res.GetRecords())
@@ -191,6 +193,7 @@ func TestStreamSeesAcknowledgedWritesOnLaggingReplica(t *testing.T) {
 
 func TestIdleCursorsCostNothing(t *testing.T) {
 	onEveryNode(t, 2000, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		before := runtime.NumGoroutine()
 		s := n.open(t, &partitionsRequest{Open: cursors(2000)})
 		require.Len(t, s.within(time.Second), 2000)
@@ -213,6 +216,7 @@ func (f *fixture) nodeCalls() (n int) {
 
 func TestStreamPausesSeeksAndCloses(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		s := n.open(t, &partitionsRequest{Open: cursors(2), Pause: []uint64{2}})
 		s.expect(instantly, "1:")
 		s.send(&partitionsRequest{Pause: []uint64{1, 99}, Resume: []uint64{2}}).expect(instantly, "2:")
@@ -232,6 +236,7 @@ func TestStreamStopsAtItsCredit(t *testing.T) {
 	const used = 1000 + recordOverheadBytes
 	value := strings.Repeat("x", 1000)
 	onEveryNode(t, 4, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		for partition := range 4 {
 			n.store(t, partition, slices.Repeat([]string{value}, 20)...)
 		}
@@ -263,6 +268,7 @@ func TestStreamStopsAtItsCredit(t *testing.T) {
 
 func TestPartitionsTakeTurns(t *testing.T) {
 	onEveryNode(t, 6, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		open := cursors(6)
 		for partition, c := range open {
 			c.MaxBytes = 1
@@ -285,6 +291,7 @@ func TestPartitionsTakeTurns(t *testing.T) {
 
 func TestStreamReadsCommitted(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Meta.FinishUpgrade(t)
 		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
 		committed := n.open(t, &partitionsRequest{Open: cursors(2)[1:]})
@@ -306,6 +313,7 @@ func TestStreamReadsCommitted(t *testing.T) {
 
 func TestFailedCursorLeavesTheOthers(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Meta.CreateTopic(t, "deleted", 1, nil)
 		n.Meta.CreateTopic(t, "trashed", 1, nil)
 		s := n.open(t, &partitionsRequest{Open: append(cursors(1), []*streamhousev1.Cursor{
@@ -329,6 +337,7 @@ func TestFailedCursorLeavesTheOthers(t *testing.T) {
 
 func TestLeaderlessShardLeavesTheOthers(t *testing.T) {
 	onEveryNode(t, 200, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		var failed []string
 		for id := 2; id <= 200; id += 2 {
 			failed = append(failed, fmt.Sprintf("%d:NO_LEADER", id))
@@ -394,6 +403,7 @@ func TestBlockedReadsGiveBackTheirCredit(t *testing.T) {
 
 func TestStreamSurvivesLeaderChangesAndMoves(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		s := n.open(t, &partitionsRequest{Open: cursors(2)})
 		s.expect(instantly, "1:", "2:")
 		for _, leader := range []string{"", "n2/r", "n3/r"} {

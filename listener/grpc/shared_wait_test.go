@@ -45,6 +45,7 @@ func follow(t *testing.T, n *streamNode, readers int) *atomic.Int64 {
 
 func TestReadersShareTheirWait(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 }) // A follower learns of a commit after the leader.
 		records := follow(t, n, 100)
 		calls := n.nodeCalls()
@@ -59,6 +60,7 @@ func TestReadersShareTheirWait(t *testing.T) {
 
 func TestReadersShareTheirWaitAtAnOlderLeader(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Peers["n2"].Unimplemented = []string{"AwaitTails"}
 		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
 		records := follow(t, n, 100)
@@ -77,6 +79,7 @@ func TestReadersShareTheirWaitAtAnOlderLeader(t *testing.T) {
 // The leader pushes only small batches, and a reader gets no more of them than it has asked for.
 func TestSharedWaitRespectsSizes(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
 		open := cursors(2)[1:]
 		open[0].MaxBytes = 1
@@ -100,6 +103,7 @@ func TestSharedWaitRespectsSizes(t *testing.T) {
 // A long poll that has joined a wait must not take its silence for the end of the partition.
 func TestJoinedPollConfirmsTheEnd(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
 		follow(t, n, 2)
 		n.Peers["n2"].Frozen.Store(true)
@@ -113,6 +117,7 @@ func TestJoinedPollConfirmsTheEnd(t *testing.T) {
 
 func TestSharedWaitLeavesAFrozenLeader(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		s := n.open(t, &partitionsRequest{Open: cursors(2)[1:]})
 		s.expect(time.Minute, "2:")
 		n.Peers["n2"].Frozen.Store(true)
@@ -151,6 +156,7 @@ func TestUnusedWaitsLeaveTheLeader(t *testing.T) {
 // The ends that came with pushed records say nothing about the writes that were acknowledged since.
 func TestPushedRecordsDoNotHideLaterWrites(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
 		s := n.open(t, &partitionsRequest{Open: cursors(2)[1:]})
 		s.expect(instantly, "2:")
@@ -168,6 +174,7 @@ func TestPushedRecordsDoNotHideLaterWrites(t *testing.T) {
 // The record takes three seconds, which is longer than a query may take and than a session may be silent.
 func TestWaitingReadersGetRecordsOverANarrowLink(t *testing.T) {
 	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
 		n.Shards[1].Set(func() { n.Shards[1].Applied["n1"] = 0 })
 		n.Peers["n2"].TimePerByte = 15 * time.Microsecond
 		records := follow(t, n, 2)
