@@ -39,9 +39,7 @@ func TestSmallWritesRarelyReachNewPages(t *testing.T) {
 		d, cfg := new(extentDisk), config(t)
 		cfg.Disk, cfg.SegmentBytes = d, 2*zeroAheadBytes+zeroAheadBytes/2
 		s := openStore(t, OpenWAL, cfg)
-		for i := range n {
-			require.NoError(t, write(s, entry(i+1, bytes)))
-		}
+		fill(t, s, 1, n, bytes)
 		require.NoError(t, s.Close())
 		requireEntries(t, openStore(t, OpenWAL, cfg), 1, n, bytes)
 		return d
