@@ -227,6 +227,9 @@ func grpcProbe(n *harness.Node, name string, m protoreflect.MethodDescriptor) pr
 		if m.Name() == "ListTransactions" { // the probes' transactional id is idle, so it matches no topic
 			require.NoError(t, parse(`"all":true`))
 		}
+		if m.Name() == "ConsumePartitions" {
+			require.NoError(t, parse(`"options":{"group":"X"},"open":[{"id":1,"topic":"X"}]`))
+		}
 		if m.Name() == "ResetOffsets" {
 			require.NoError(t, parse(`"group":"X","topics":[{"topic":"X","offsets":[{}]}]`))
 		}

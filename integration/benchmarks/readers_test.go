@@ -23,6 +23,7 @@ func BenchmarkReaders(b *testing.B) {
 	b.Run("streams", func(b *testing.B) { compareStreamReaders(b, start(b)) })
 	b.Run("go-client", func(b *testing.B) { compareWideConsumers(b, start(b), start(b)) })
 	b.Run("new-group", func(b *testing.B) { compareNewGroups(b, start(b)) })
+	b.Run("idle", func(b *testing.B) { measureIdleReaders(b, start(b)) })
 }
 
 // newTail creates a topic that the Go client writes to through its leaders.
