@@ -125,6 +125,12 @@ func (r *Replica) Read(ctx context.Context, id uint64, offset int64, maxBytes in
 	if offset < start {
 		return nil, shard.ErrBelowLocalLogStart
 	}
+	r.mu.Lock()
+	err := r.ReadErrors[id]
+	r.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
 	data, err := r.Shard.Read(ctx, id, offset, maxBytes)
 	if len(data) == 0 || end == unlimited {
 		return data, err

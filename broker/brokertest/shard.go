@@ -36,6 +36,8 @@ type Shard struct {
 	Appends       [][]shard.AppendBatch
 	Durable       []bool
 	RejectReasons map[uint64]reason.Reason // rejects appends to a partition with the given reason
+	// ReadErrors makes all replicas fail to read the partitions with these ids.
+	ReadErrors map[uint64]error
 	// LeaseExpired makes the leader reject requests, although it still believes that it leads.
 	LeaseExpired bool
 	// TransferTargets lists the targets of requested leader transfers.

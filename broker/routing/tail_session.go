@@ -299,15 +299,26 @@ func (s *tailSession) pollOne(ctx context.Context, t Target, w tailWait) error {
 		fetchCtx, cancel := context.WithTimeout(ctx, LeaderTimeout+QueryTimeout)
 		f, err := t.Fetch(fetchCtx, req)
 		cancel()
-		if w.end(f.Bounds) > w.offset || err != nil && reason.Of(err).Reason == reason.Moved {
+		if w.end(f.Bounds) > w.offset {
 			s.end(w, f)
 			return nil
 		}
-		if err == nil {
-			err = pause.For(ctx, minRetryDelay) // A leader that is shutting down responds without waiting.
-		}
-		if err != nil {
+		if err != nil && !concernsOnlyPartition(err) {
 			return err
 		}
+		// The leader responds without waiting if it is shutting down, or if it cannot read at the offset.
+		if err := pause.For(ctx, minRetryDelay); err != nil {
+			return err
+		}
+		if err != nil || f.HighWatermark < w.offset { // The partition may have been deleted. Its readers will find the cause.
+			s.end(w, f)
+			return nil
+		}
 	}
+}
+
+// concernsOnlyPartition reports whether a fetch has reached the leader, and the shard's other partitions may be readable.
+func concernsOnlyPartition(err error) bool {
+	why := reason.Of(err).Reason
+	return why == reason.Internal || Decide(why, false) == Fail
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,6 +75,48 @@ func TestReadersShareTheirWaitAtAnOlderLeader(t *testing.T) {
 		}
 		require.Equal(t, calls+20, n.nodeCalls())
 	})
+}
+
+// The leader has no records of a deleted partition, so it responds to every poll immediately.
+func TestOlderLeaderIsNotPolledForADeletedPartition(t *testing.T) {
+	onEveryNode(t, 2, func(t *testing.T, n *streamNode) {
+		t.Helper()
+		n.Peers["n2"].Unimplemented = []string{"AwaitTails"}
+		for _, id := range n.Meta.CreateTopic(t, "deleted", 2, nil).PartitionIDs {
+			n.Store(t, id, "a")
+		}
+		open := []*streamhousev1.Cursor{{Id: 1, Topic: "deleted"}, {Id: 3, Topic: "deleted", Partition: 1}, cursors(2)[1]}
+		s := n.open(t, &partitionsRequest{Open: open})
+		s.expect(time.Second, "1:a", "3:a", "2:")
+		n.Meta.DeleteTopic(t, "deleted")
+		n.Shards[1].Set(func() { n.Shards[1].Applied["n2"] = 0 })
+		s.expect(10*time.Second, "1:TOPIC_NOT_FOUND", "3:TOPIC_NOT_FOUND")
+		calls := n.nodeCalls()
+		s.expect(time.Second)
+		require.LessOrEqual(t, n.nodeCalls(), calls+1)
+	})
+}
+
+func TestUnreadablePartitionLeavesTheOtherWaits(t *testing.T) {
+	for _, unimplemented := range []string{"", "AwaitTails"} {
+		onEveryNode(t, 4, func(t *testing.T, n *streamNode) {
+			t.Helper()
+			n.Peers["n2"].Unimplemented = []string{unimplemented}
+			n.Shards[1].Set(func() {
+				n.Shards[1].Applied["n1"] = 0
+				n.Shards[1].ReadErrors = map[uint64]error{n.topic.PartitionIDs[1]: syscall.EIO}
+			})
+			s := n.open(t, &partitionsRequest{Open: cursors(4)})
+			s.expect(2*time.Second, "1:", "2:", "3:", "4:")
+			n.store(t, 1, "a")
+			failed := s.within(time.Minute)
+			require.Len(t, failed, 1)
+			require.Equal(t, uint64(2), failed[0].GetCursorId())
+			require.NotNil(t, failed[0].GetError())
+			n.store(t, 3, "b")
+			s.expect(instantly, "4:b")
+		})
+	}
 }
 
 // The leader pushes only small batches, and a reader gets no more of them than it has asked for.
