@@ -83,7 +83,10 @@ func (d *decoder) fields(readValue func() error) error {
 // readName reads the name of a field. Every release sends short strings, which need none of the library's reflection.
 func (d *decoder) readName() error {
 	first, err := d.in.Peek(1)
-	if err != nil || first[0]&^packLength != packString {
+	if err != nil {
+		return err
+	}
+	if first[0]&^packLength != packString {
 		return d.values.Decode(&d.name)
 	}
 	b, err := d.in.Peek(1 + int(first[0]&packLength))

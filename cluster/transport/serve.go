@@ -86,6 +86,7 @@ func (r *RaftTransport) serve(conn net.Conn) error {
 			break
 		}
 		if c.ackIndex == 0 && out.queued.Load() == 0 {
+			in.inRequest = false    // A peer need not wait for the response before it closes the connection.
 			err = out.write(ctx, c) // Waking the other goroutine would cost more than a heartbeat or a commit notice does.
 			continue
 		}
