@@ -97,5 +97,11 @@ func (d *Disk) tornLength(u undo) int {
 	if first >= len(u.old) {
 		return 0
 	}
-	return first + sectorBytes*d.rand.IntN((len(u.old)-first-1)/sectorBytes+1)
+	// A long write to the log may be one small entry that is followed by zeros, so half of the tears are near the start.
+	const earlySectors = 4
+	sectors := (len(u.old)-first-1)/sectorBytes + 1
+	if sectors > earlySectors && d.rand.IntN(2) == 0 {
+		sectors = earlySectors
+	}
+	return first + sectorBytes*d.rand.IntN(sectors)
 }
