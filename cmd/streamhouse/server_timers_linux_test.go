@@ -20,7 +20,8 @@ func TestTimerSlackIsWidenedUnlessItWasChosen(t *testing.T) {
 	runtime.LockOSThread() // The slack is read on another thread than the one that has set it.
 	defer runtime.UnlockOSThread()
 	defer setAll(kernelTimerSlack)
-	for before, want := range map[time.Duration]time.Duration{kernelTimerSlack: timerSlack, time.Microsecond: time.Microsecond} {
+	widened := timerSlack(runtime.GOMAXPROCS(0))
+	for before, want := range map[time.Duration]time.Duration{kernelTimerSlack: widened, time.Microsecond: time.Microsecond} {
 		setAll(before)
 		widenTimerSlack()
 		got := make(chan int)
@@ -29,5 +30,11 @@ func TestTimerSlackIsWidenedUnlessItWasChosen(t *testing.T) {
 			got <- slack
 		}()
 		require.Equal(t, want, time.Duration(<-got))
+	}
+}
+
+func TestTimerSlackShrinksOnLargeNodes(t *testing.T) {
+	for processors, microseconds := range map[int]int64{1: 1000, 2: 1000, 8: 250, 96: 50} {
+		require.Equal(t, microseconds, timerSlack(processors).Microseconds(), "%d processors", processors)
 	}
 }
