@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -95,6 +96,10 @@ func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, re
 		}
 		if code == codeTopicAuthorization {
 			r.MaxWaitMillis = 0
+		}
+		out.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, len(t.Partitions))
+		if code == 0 { // Every request of a consumer lists all its partitions, so growing in steps would cause most of the garbage.
+			reads, indexes = slices.Grow(reads, len(t.Partitions)), slices.Grow(indexes, len(t.Partitions))
 		}
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
