@@ -183,12 +183,15 @@ bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, 
 # Building the NATS server and the releases takes minutes, and FixedRates, Everyday and Failover need neither.
 COMPARED_SERVERS = $(if $(filter-out FixedRates Everyday Failover,$(or $(subst |, ,$(PART)),all)),$(BIN)/nats-server $(RELEASED))
 
+# PART=Headlines selects the parts from which the README takes its figures.
+COMPARED_PARTS = $(subst Headlines,FixedRates|Everyday|Sustained|Failover|JetStream|Kafka|Alone,$(value PART))
+
 # A published table must come from one run of this version, so other runs only print their results. FixedRates, Everyday,
 # Sustained, Failover, Deployed and Transactions have tables of their own. Each level of the pattern gets parentheses, because
 # go test would start a new pattern at a bare |.
 bench-compare: $(SERVERS) $(COMPARED_SERVERS) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn python3
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 3h -v ./benchmarks $(if $(filter-out FixedRates Everyday Sustained Failover Migration Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${COMPARED_PARTS}})' -benchtime 1x -timeout 3h -v ./benchmarks $(if $(filter-out Headlines FixedRates Everyday Sustained Failover Migration Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-first-record: build ## Compare the start and the idle memory of one node with Apache Kafka's, and publish the results
 	@tools/kafkaclients.sh java mvn
