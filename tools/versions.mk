@@ -1,24 +1,24 @@
 # The versions of the tools that tools/tools.mk installs. The tools are not listed in a go.mod, because in a
 # shared module they would raise the versions of each other's dependencies. golangci-lint is supported only with the
 # dependencies that its authors chose.
-GOLANGCI_LINT_VERSION      := v2.15.0
-BUF_VERSION                := v1.75.0
+GOLANGCI_LINT_VERSION      := v2.16.0
+BUF_VERSION                := v1.76.0
 PROTOC_GEN_GO_VERSION      := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
-ALERTMANAGER_VERSION       := v0.31.1
+ALERTMANAGER_VERSION       := v0.35.1
 HELM_VERSION               := v4.2.0
-NFPM_VERSION               := v2.48.0
+NFPM_VERSION               := v2.49.2
 ACTIONLINT_VERSION         := v1.7.12
-GOVULNCHECK_VERSION        := v1.10.0
+GOVULNCHECK_VERSION        := v1.11.0
 # The emulators of Google Cloud Storage and Azure Blob Storage, and two more S3 servers from conda-forge.
 FAKE_GCS_SERVER_VERSION    := v1.56.1
 AZURITE_VERSION            := v3.37.0
 SEAWEEDFS_VERSION          := v4.18
 MINIO_VERSION              := v2025.01.20
 # The benchmarks compare StreamHouse with JetStream.
-NATS_SERVER_VERSION        := v2.15.3
+NATS_SERVER_VERSION        := v2.15.4
 # Used only if Debian's package is unavailable.
-PROMETHEUS_VERSION         := v0.316.0
+PROMETHEUS_VERSION         := v0.317.0
 # The chart's tests install this Kubernetes control plane from conda-forge.
 KUBERNETES_VERSION         := v1.34.3
 ETCD_VERSION               := v3.4.16
