@@ -117,10 +117,8 @@ RACE_PACKAGES := ./shard ./cluster/replica ./client ./shard/share ./shard/group 
 # only without it.
 RACE_NIGHTLY := TestSnapshotLimitsPinnedBytes|TestOnlyForgottenProducersResume|TestKeyedWritesDoNotEvictProducers
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestSnapshotItemIsBounded|TestConversionKeepsExactlyTheCommittedRecords
-# In Go 1.26, the timers of a synctest bubble share one context of the race detector, which can crash if two threads fire
-# timers concurrently. The detector finds races on one thread too.
 test-race:
-	$(TEST) -race -cpu 1 -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $(RACE_PACKAGES)
+	$(TEST) -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $(RACE_PACKAGES)
 
 # The report of a run is the output of a passing test, which $(TEST) would hold back in a stage.
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)

@@ -73,11 +73,10 @@ nightly-unit:
 	$(TEST) -tags "$(BUILD_TAG) nightly" -timeout 30m ./cluster/balancer
 	$(MAKE) test-race RACE_NIGHTLY= RACE_PACKAGES=./...
 
-# The race detector runs on one thread, for the reason that test-race gives.
 nightly-simulation:
 	$(MAKE) simulate BUDGET=15m REPLAYS=100
 	$(MAKE) simulate BUDGET=10m SEEDED=
-	cd integration && $(TEST) -race -cpu 1 -count=1 -timeout 35m ./simulation/...
+	cd integration && $(TEST) -race -count=1 -timeout 35m ./simulation/...
 
 # 112 shifts are four a day. As in make simulate, the report is the output of a passing test, which $(TEST) would hold back.
 AGING_TEST = cd integration/aging && $(GO) test -vet=off -count=1 -v
