@@ -4,7 +4,7 @@
 # does not include the Git history:
 #   docker build -f deploy/Dockerfile -t streamhouse --build-arg VERSION="$(tools/version.sh)" --build-arg REVISION="$(git rev-parse HEAD)" .
 # make image builds the same image without Docker. If you change the last stage, also change tools/image/contents.go.
-FROM golang:1.26.8-bookworm AS build
+FROM golang:1.27.5-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN --mount=type=cache,target=/go/pkg/mod go mod download

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"io"
 	"net/http"
 	"reflect"
@@ -9,7 +10,6 @@ import (
 	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 const (

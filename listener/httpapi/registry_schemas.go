@@ -2,9 +2,9 @@ package httpapi
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"slices"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/google/uuid"
 
 	"github.com/streamhouse/streamhouse/broker/registry"

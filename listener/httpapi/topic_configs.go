@@ -2,11 +2,11 @@ package httpapi
 
 import (
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"

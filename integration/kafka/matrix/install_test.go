@@ -53,7 +53,7 @@ func writeFile(t *testing.T, path, content string) {
 // goModule returns an installer that builds a driver in a generated module. This keeps old releases out of this
 // repository's go.mod files.
 func goModule(pkg, module string) installer {
-	const goMod = "module github.com/streamhouse/streamhouse/integration/kafka/matrix/drivers\n\ngo 1.26.0\n\nrequire %s v%s\n"
+	const goMod = "module github.com/streamhouse/streamhouse/integration/kafka/matrix/drivers\n\ngo 1.27.0\n\nrequire %s v%s\n"
 	return func(t *testing.T, r release) driver {
 		t.Helper()
 		path := cmp.Or(r.module, module)

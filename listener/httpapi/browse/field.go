@@ -2,12 +2,11 @@ package browse
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
 )

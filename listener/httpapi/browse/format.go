@@ -3,12 +3,11 @@ package browse
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json/jsontext"
 	"fmt"
 	"math"
 	"strconv"
 	"unicode/utf16"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
 )

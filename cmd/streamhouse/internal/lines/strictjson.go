@@ -6,6 +6,7 @@ package lines
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,8 +15,6 @@ import (
 	"sync"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // syntaxOnly leaves duplicate names to parseObject, which ignores their case, and unpaired surrogates to unquote, whose
