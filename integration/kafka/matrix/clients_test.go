@@ -58,6 +58,12 @@ var allCodecs = []string{"gzip", "snappy", "lz4", "zstd"}
 
 const shopifySarama = "github.com/Shopify/sarama"
 
+// drivers/python/old_releases.py uses these packages to replace what Python has removed.
+const (
+	six        = "six==1.17.0"
+	setuptools = "setuptools==75.3.2" // Releases after 75.3 cannot be installed with wheelPython 3.8.
+)
+
 // clients lists the releases to test. Each client has at least one release for every year since 2020, if an installable
 // one exists. For Java, the list also includes 2.8 and every 3.x version. After a change, run `make generate` to update
 // docs/reference/kafka.md.
@@ -87,9 +93,9 @@ var clients = []client{
 			{version: "1.5.0", year: 2020, wheelPython: "3.8"},
 			{version: "1.7.0", year: 2021, wheelPython: "3.8"},
 			{version: "1.9.2", year: 2022, wheelPython: "3.8"},
-			{version: "2.3.0", year: 2023},
-			{version: "2.6.1", year: 2024},
-			{version: "2.12.1", year: 2025},
+			{version: "2.3.0", year: 2023, wheelPython: "3.11"},
+			{version: "2.6.1", year: 2024, wheelPython: "3.11"},
+			{version: "2.12.1", year: 2025, wheelPython: "3.11"},
 			{version: "2.16.2", year: 2026},
 		},
 	},
@@ -132,7 +138,7 @@ var clients = []client{
 	{
 		name: "kafka-python", install: pip("python/kafka_python_driver.py", "kafka-python"), codecs: allCodecs,
 		releases: []release{
-			{version: "2.0.2", year: 2020, idempotence: notIdempotent},
+			{version: "2.0.2", year: 2020, idempotence: notIdempotent, extraPackages: []string{six}},
 			{version: "2.2.15", year: 2025},
 			{version: "3.0.13", year: 2026},
 		},
@@ -140,11 +146,11 @@ var clients = []client{
 	{
 		name: "aiokafka", install: pip("python/aiokafka_driver.py", "aiokafka"), codecs: allCodecs,
 		releases: []release{
-			{version: "0.7.0", year: 2020, lacksCodec: "zstd", wheelPython: "3.8", extraPackages: []string{"kafka-python==2.0.2"}},
-			{version: "0.7.2", year: 2021, lacksCodec: "zstd", wheelPython: "3.8", extraPackages: []string{"kafka-python==2.0.2"}},
-			{version: "0.8.0", year: 2022, wheelPython: "3.8", extraPackages: []string{"kafka-python==2.0.2"}},
-			{version: "0.10.0", year: 2023},
-			{version: "0.12.0", year: 2024},
+			{version: "0.7.0", year: 2020, lacksCodec: "zstd", wheelPython: "3.8", extraPackages: []string{"kafka-python==2.0.2", six, setuptools}},
+			{version: "0.7.2", year: 2021, lacksCodec: "zstd", wheelPython: "3.8", extraPackages: []string{"kafka-python==2.0.2", six, setuptools}},
+			{version: "0.8.0", year: 2022, wheelPython: "3.8", extraPackages: []string{"kafka-python==2.0.2", six}},
+			{version: "0.10.0", year: 2023, wheelPython: "3.11"},
+			{version: "0.12.0", year: 2024, wheelPython: "3.11"},
 			{version: "0.15.0", year: 2026},
 		},
 	},

@@ -2,6 +2,9 @@
 
 import asyncio
 
+import old_releases  # noqa: F401
+
+# isort: split
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
 import cli

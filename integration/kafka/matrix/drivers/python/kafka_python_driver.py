@@ -4,6 +4,9 @@ import itertools
 import os
 import time
 
+import old_releases  # noqa: F401
+
+# isort: split
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 
 import cli

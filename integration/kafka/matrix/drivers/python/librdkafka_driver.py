@@ -1,7 +1,7 @@
 """The matrix driver for librdkafka.
 
 It calls the C API of the library that a confluent-kafka wheel bundles, which has the wheel's version. It does not use the wheel's Python
-module, because releases before 2.0 have none for current interpreters.
+module, because old releases have none for current interpreters.
 """
 
 import ctypes
