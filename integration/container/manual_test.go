@@ -75,7 +75,7 @@ func TestManualTestcontainersForGo(t *testing.T) {
 func TestManualTestcontainersForJava(t *testing.T) {
 	dir := build(t, "testcontainers-java",
 		map[string]string{"pom.xml": readFile(t, "testdata/pom.xml"), "OrdersTest.java": example(t, "Java", "java")},
-		"mvn -q -B dependency:copy-dependencies -DoutputDirectory=lib", "javac --release 17 -cp lib/* -d . OrdersTest.java")
+		"mvn -q -B dependency:copy-dependencies -DoutputDirectory=lib", "javac --release 25 -cp lib/* -d . OrdersTest.java")
 	withEngine(t, func(e *engine) {
 		stdout := e.runTestcontainers("java", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(), "-cp", dir+"/lib/*:"+dir,
 			"org.junit.platform.console.ConsoleLauncher", "execute", "--disable-ansi-colors", "--select-class", "OrdersTest")
@@ -84,7 +84,7 @@ func TestManualTestcontainersForJava(t *testing.T) {
 }
 
 func TestManualTestcontainersForPython(t *testing.T) {
-	python, packages := install.Pip(t, "testcontainers-python", "testcontainers==4.15.0", "confluent-kafka==2.16.2", "pytest==9.2.0")
+	python, packages := install.Pip(t, "testcontainers-python", "testcontainers==4.16.0", "confluent-kafka==2.16.2", "pytest==9.2.0")
 	withEngine(t, func(e *engine) {
 		t.Setenv("PYTHONPATH", packages)
 		file := writeFile(t, "test_orders.py", example(t, "Python", "python"))

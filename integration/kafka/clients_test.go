@@ -35,7 +35,7 @@ func run(t *testing.T, dir string, env []string, name string, args ...string) st
 // runPython runs a program that uses the Python clients, and returns its output.
 func runPython(t *testing.T, args ...string) string {
 	t.Helper()
-	python, packages := install.Pip(t, "python-clients", "confluent-kafka==2.12.2", "aiokafka==0.12.0")
+	python, packages := install.Pip(t, "python-clients", "confluent-kafka==2.16.2", "aiokafka==0.15.0")
 	return run(t, "", []string{"PYTHONPATH=" + packages}, python, args...)
 }
 

@@ -142,7 +142,7 @@ func installPython(t *testing.T) interpreter {
 	t.Helper()
 	// The code that grpcio-tools generates needs a matching release of protobuf.
 	python, dir := install.Pip(t, "schemas-python",
-		"confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.1", "grpcio-tools==1.86.0", "grpcio-status==1.86.0", "protobuf==7.37.1")
+		"confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2", "grpcio-tools==1.86.1", "grpcio-status==1.86.1", "protobuf==7.37.1")
 	return interpreter{python, []string{"PYTHONPATH=" + dir}}
 }
 

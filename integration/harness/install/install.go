@@ -58,8 +58,9 @@ func Pip(tb testing.TB, name string, packages ...string) (python, dir string) {
 	})
 }
 
-// pythonCodecs are the compression libraries that kafka-python and aiokafka use if they are installed.
-var pythonCodecs = []string{"cramjam==2.11.0", "lz4==4.4.5", "python-snappy==0.7.3", "zstandard==0.25.0"}
+// pythonCodecs are the compression libraries that kafka-python and aiokafka use if they are installed. lz4 has no
+// wheel for Python 3.15, so pip compiles it.
+var pythonCodecs = []string{"cramjam==2.16.0", "lz4==4.4.5", "python-snappy==0.7.3", "zstandard==0.26.0"}
 
 // pipMu serializes the creation of the virtual environment that all Python clients share.
 var pipMu sync.Mutex

@@ -45,7 +45,7 @@ func Java(tb testing.TB, version, source string) []string {
 	text, err := os.ReadFile(source)
 	require.NoError(tb, err)
 	classes := CachedDir(tb, "java-driver-"+version, []string{string(text)}, func(dir string) {
-		Run(tb, dir, nil, "javac", "-J"+jvmQuickCompiler, "-J"+jvmSerialGC, "--release", "17", "-cp", jars, "-d", ".", source)
+		Run(tb, dir, nil, "javac", "-J"+jvmQuickCompiler, "-J"+jvmSerialGC, "--release", "25", "-cp", jars, "-d", ".", source)
 	})
 	return []string{
 		"java", jvmQuickCompiler, jvmSerialGC, "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
