@@ -12,7 +12,7 @@ ACTIONLINT_VERSION         := v1.7.12
 GOVULNCHECK_VERSION        := v1.11.0
 # The emulators of Google Cloud Storage and Azure Blob Storage, and two more S3 servers from conda-forge.
 FAKE_GCS_SERVER_VERSION    := v1.56.1
-AZURITE_VERSION            := v3.37.0
+AZURITE_VERSION            := v3.38.0
 SEAWEEDFS_VERSION          := v4.18
 MINIO_VERSION              := v2025.01.20
 # The benchmarks compare StreamHouse with JetStream.
@@ -26,10 +26,10 @@ ETCD_VERSION               := v3.4.16
 DOCKER_COMPOSE_VERSION     := v5.5.1
 # Schemathesis tests the HTTP API. Hypothesis generates its requests, so a seed selects the same ones only in one version.
 SCHEMATHESIS_VERSION       := v4.32.5
-HYPOTHESIS_VERSION         := v6.178.0
+HYPOTHESIS_VERSION         := v6.179.0
 # The linters for Python, JavaScript and shell; tools/lint/install.sh installs them.
-RUFF_VERSION               := v0.17.5
-ESLINT_VERSION             := v10.16.0
+RUFF_VERSION               := v0.17.9
+ESLINT_VERSION             := v10.17.0
 ESLINT_JS_VERSION          := v10.0.1
-ESLINT_GLOBALS_VERSION     := v17.14.0
+ESLINT_GLOBALS_VERSION     := v17.16.0
 SHELLCHECK_VERSION         := v0.11.0
