@@ -8,7 +8,7 @@
 #   librdkafka.sh BOOTSTRAP transactions the full variants of the tests that use transactions, which need the same
 #   librdkafka.sh BOOTSTRAP share        the tests of the share consumer
 #
-# Needs a C and a C++ compiler, make, npm, RapidJSON and libzstd. The build takes minutes, and stays in the cache.
+# Needs GCC 16, make, npm, RapidJSON and libzstd. The build takes minutes, and stays in the cache.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 version=1.11.1
@@ -38,7 +38,9 @@ if [ ! -e "$cache/.complete" ] || ! grep -q WITH_RAPIDJSON "$source/config.h" ||
     npm pack --silent "@confluentinc/kafka-javascript@$version"
     tar xzf ./*.tgz
     cd "$source"
-    ./configure --disable-ssl --disable-gssapi --disable-curl --disable-syslog --disable-optimization --disable-debug-symbols
+    # RapidJSON 1.1.0 has an invalid template that nothing instantiates. GCC rejects it without -Wno-template-body.
+    ./configure --disable-ssl --disable-gssapi --disable-curl --disable-syslog --disable-optimization --disable-debug-symbols \
+      --CXXFLAGS="-std=c++23 -Wno-template-body"
     grep -q WITH_RAPIDJSON config.h || { echo "RapidJSON is missing; install the package rapidjson-dev"; exit 1; }
     grep -q WITH_ZSTD config.h || { echo "libzstd is missing; install the package libzstd-dev"; exit 1; }
     make -j"$(nproc)" libs
