@@ -14,12 +14,11 @@ apt_install() {
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends -o DPkg::Lock::Timeout=600 "$@" >/dev/null
 }
 
-python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
+"$here/../kafkaclients.sh" python3 node npm
 python3 -m venv "$tmp/venv"
 "$tmp/venv/bin/pip" install --quiet --disable-pip-version-check "ruff==$(version RUFF)"
 install "$tmp/venv/bin/ruff" "$dir/"
 
-command -v npm >/dev/null || apt_install npm
 npm install --prefix "$dir" --no-save --no-audit --no-fund --ignore-scripts --loglevel error \
   "eslint@$(version ESLINT)" "@eslint/js@$(version ESLINT_JS)" "globals@$(version ESLINT_GLOBALS)" >/dev/null
 ln -sf node_modules/.bin/eslint "$dir/eslint"
