@@ -74,6 +74,7 @@ func TestParseErrorsNameCauseAndPlace(t *testing.T) {
 	}{
 		{``, "unexpected end of JSON input", false},
 		{"{\n \"type\": string}", "invalid JSON at line 2, column 10", false},
+		{"{\n \"type\": \u201cstring\u201d}", "invalid JSON at line 2, column 10", false},
 		{`{} {}`, "line 1, column 4", false},
 		{`"string"`, "is an object or a boolean, but the text has type string", false},
 		{`{"maximum":1e9999999999999999999}`, "more than 18 digits at line 1, column 12", false},

@@ -137,7 +137,9 @@ func checkSyntax(data []byte, maxDepth int) (outline, error) {
 		err := json.Unmarshal(data, new(json.RawMessage))
 		offset := len(data)
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			offset = max(0, int(syntax.Offset)-1)
+			offset = min(offset, int(syntax.Offset))
+			_, size := utf8.DecodeLastRune(data[:offset]) // The offset follows the unexpected character.
+			offset -= size
 		}
 		return o, fmt.Errorf("invalid JSON at %s: %w", schema.Position(string(data[:offset]), offset), err)
 	}

@@ -48,7 +48,10 @@ func checkSyntax(line []byte) error {
 		return fmt.Errorf("unexpected %.20q after the JSON value: expected one object per line", bytes.TrimLeft(line[dec.InputOffset():], " "))
 	case isSyntax:
 		at := max(syntaxErr.Offset, 1)
-		if r, _ := utf8.DecodeRune(line[at-1:]); r > unicode.MaxASCII { // the encoding/json error shows only the character's first byte
+		for !utf8.RuneStart(line[at-1]) { // The offset may count all bytes of the character.
+			at--
+		}
+		if r, _ := utf8.DecodeRune(line[at-1:]); r > unicode.MaxASCII { // It may be invisible, or look like another one.
 			return fmt.Errorf("invalid JSON at byte %d: unexpected character %#U", at, r)
 		}
 		return fmt.Errorf("invalid JSON at byte %d: %w", at, err)
