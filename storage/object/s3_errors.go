@@ -59,12 +59,12 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 		return fmt.Errorf("object %s in bucket %s: %w", name, b.bucket, err)
 	case isThrottle(err):
 		class = ErrThrottled
-	case isTransient(err):
-		class = ErrUnavailable
 	case isRejection(status) && b.tokens.discardIfReplaced(): // The response to a HEAD request does not say why.
 		class = ErrUnavailable
 	case code == "ExpiredToken", code == "TokenRefreshRequired":
 		b.tokens.discard()
+		class = ErrUnavailable
+	case isTransient(err): // This includes an expired token, so it must follow the cases that discard one.
 		class = ErrUnavailable
 	case code == "BadDigest", code == "IncompleteBody", code == "XAmzContentChecksumMismatch", code == "XAmzContentSHA256Mismatch": // corrupted in transit
 		class = ErrUnavailable
