@@ -66,6 +66,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return explainFlagError(cmd, args, err) })
 	showHelp := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		showAsSwitches(cmd)
 		showHelp(cmd, args)
 		a.noteUnknownCommand(cmd)
 	})
