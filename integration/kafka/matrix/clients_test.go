@@ -110,7 +110,7 @@ var clients = []client{
 			{version: "1.43.3", year: 2024, idempotence: rebatches},
 			{version: "1.45.0", year: 2025, idempotence: rebatches},
 			{version: "1.46.3", year: 2025, idempotence: rebatches, regression: true}, // treats DUPLICATE_SEQUENCE_NUMBER as success
-			{version: "1.62.0", year: 2026},
+			{version: "1.63.0", year: 2026},
 		},
 	},
 	{
@@ -132,7 +132,7 @@ var clients = []client{
 			{version: "1.15.3", year: 2023},
 			{version: "1.18.0", year: 2024},
 			{version: "1.20.5", year: 2025, regression: true}, // commits offset 0 on close if batches have the leader epoch -1
-			{version: "1.22.4", year: 2026},
+			{version: "1.22.6", year: 2026},
 		},
 	},
 	{
