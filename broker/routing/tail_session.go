@@ -312,12 +312,12 @@ func (s *tailSession) pollOne(ctx context.Context, t Target, w tailWait) error {
 		}
 		if err != nil || f.HighWatermark < w.offset { // The partition may have been deleted. Its readers will find the cause.
 			s.end(w, f)
-			return nil
+			return nil //nolint:nilerr // the error must not end the waits for the other partitions
 		}
 	}
 }
 
-// concernsOnlyPartition reports whether a fetch has reached the leader, and the shard's other partitions may be readable.
+// concernsOnlyPartition reports whether a fetch reached the leader, and the shard's other partitions may be readable.
 func concernsOnlyPartition(err error) bool {
 	why := reason.Of(err).Reason
 	return why == reason.Internal || Decide(why, false) == Fail

@@ -15,8 +15,8 @@ const (
 	maxTimerSlack = time.Millisecond
 )
 
-// widenTimerSlack lets the kernel end this process's timed sleeps late, unless the operator has chosen another slack, for
-// example with systemd's TimerSlackNSec.
+// widenTimerSlack lets the kernel end this process's timed sleeps late, unless the operator has chosen another slack,
+// for example with systemd's TimerSlackNSec.
 //
 // Whenever an idle process makes a system call, the runtime's monitor thread wakes up, and then polls every 20 µs for
 // as long as any goroutine runs or waits for the disk. On a node with spare CPU time, that is a third of all context

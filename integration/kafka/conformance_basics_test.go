@@ -21,7 +21,7 @@ func basicExchanges() []exchange {
 			return r
 		}
 	}
-	change := func(key, value string, op kmsg.IncrementalAlterConfigOp) func(string) kmsg.Request { //nolint:unparam // the linter misses the exchanges that append
+	change := func(key, value string, op kmsg.IncrementalAlterConfigOp) func(string) kmsg.Request {
 		return func(name string) kmsg.Request {
 			r := kmsg.NewPtrIncrementalAlterConfigsRequest()
 			r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}}

@@ -223,7 +223,7 @@ func (d *directory) List(ctx context.Context, prefix, _ string) (page []Attribut
 	if _, err := os.Stat(d.root); err != nil {
 		return nil, "", d.wrapError(prefix, err)
 	}
-	dir, _, _ := cutLast(prefix, "/")
+	dir := prefix[:max(strings.LastIndexByte(prefix, '/'), 0)]
 	err = filepath.WalkDir(d.path(dir), func(path string, e fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // removed in the meantime, or never existed
@@ -249,13 +249,6 @@ func (d *directory) List(ctx context.Context, prefix, _ string) (page []Attribut
 		return nil, "", fileError(prefix, err)
 	}
 	return page, "", nil
-}
-
-func cutLast(s, sep string) (before, after string, found bool) {
-	if i := strings.LastIndex(s, sep); i >= 0 {
-		return s[:i], s[i+len(sep):], true
-	}
-	return "", s, false
 }
 
 // Delete implements Bucket.
