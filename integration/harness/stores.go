@@ -25,6 +25,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/streamhouse/streamhouse/internal/certs/issue"
+	"github.com/streamhouse/streamhouse/storage/object"
 )
 
 // storeStartTimeout only detects a server that hangs.
@@ -185,7 +186,9 @@ func StartAzure(tb testing.TB) Store {
 		Env:  []string{"AZURITE_ACCOUNTS=" + account + ":" + key},
 	})
 	client, err := container.NewClientFromConnectionString("AccountName="+account+";AccountKey="+key+";BlobEndpoint="+endpoint, Bucket,
-		&container.ClientOptions{ClientOptions: azcore.ClientOptions{Retry: policy.RetryOptions{MaxRetries: -1}}})
+		&container.ClientOptions{ClientOptions: azcore.ClientOptions{
+			Retry: policy.RetryOptions{MaxRetries: -1}, PerCallPolicies: []policy.Policy{object.AzureVersion{}},
+		}})
 	if err != nil {
 		tb.Fatal(err)
 	}

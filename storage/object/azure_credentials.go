@@ -38,7 +38,7 @@ func (b *azureBucket) newClient(l location, o options) (*container.Client, error
 		return nil, l.invalid("container name must have 3 to 63 lower-case letters, digits and single hyphens; the account belongs in ?account=…")
 	}
 	env := func(name string) string { return strings.TrimSpace(os.Getenv(name)) } // a secret from a file often ends in a newline
-	opts := &container.ClientOptions{ClientOptions: azureOptions(newHTTPClient(o, verifyAzure))}
+	opts := &container.ClientOptions{ClientOptions: azureOptions(newHTTPClient(o, verifyAzure), AzureVersion{})}
 	if s := env(azureConnectionVar); s != "" {
 		if len(l.params) > 0 { // otherwise, the URL could name one account while the records go to another
 			return nil, l.invalid("%s already names the account; unset it, or remove account and endpoint from the URL", azureConnectionVar)
@@ -78,8 +78,29 @@ func (b *azureBucket) newClient(l location, o options) (*container.Client, error
 	return container.NewClient(containerURL, tokens, opts)
 }
 
-func azureOptions(client *http.Client) azcore.ClientOptions {
-	return azcore.ClientOptions{Transport: client, Retry: policy.RetryOptions{MaxRetries: -1}}
+func azureOptions(client *http.Client, step policy.Policy) azcore.ClientOptions {
+	return azcore.ClientOptions{Transport: client, Retry: policy.RetryOptions{MaxRetries: -1}, PerCallPolicies: []policy.Policy{step}}
+}
+
+// AzureVersion is a step of the SDK's pipeline that fixes the version of the Blob service. The SDK's default rises with
+// its releases, and a server that does not know it yet, such as Azurite, rejects every request.
+type AzureVersion struct{}
+
+// Do implements policy.Policy.
+func (AzureVersion) Do(req *policy.Request) (*http.Response, error) {
+	req.Raw().Header["x-ms-version"] = []string{"2026-06-06"} //nolint:staticcheck // the SDK uses this key, not the canonical one
+	return req.Next()
+}
+
+// azureTokenWatch passes every response to noteTokenResponse. It cannot be a part of the transport, because on Service
+// Fabric, the library accepts only a plain one, in which it pins the certificate of the token service.
+type azureTokenWatch struct{}
+
+// Do implements policy.Policy.
+func (azureTokenWatch) Do(req *policy.Request) (*http.Response, error) {
+	res, err := req.Next()
+	noteTokenResponse(req.Raw().Context(), res)
+	return res, err
 }
 
 // azureTokens provides the tokens of a Microsoft Entra identity.
@@ -98,7 +119,7 @@ func (a *azureTokens) GetToken(ctx context.Context, opts policy.TokenRequestOpti
 }
 
 func newAzureTokens(o options) (*azureTokens, error) {
-	core := azureOptions(newTokenClient(o, newTransport(o)))
+	core := azureOptions(newTokenClient(o, newTransport(o)), azureTokenWatch{})
 	a, certificate := new(azureTokens), os.Getenv("AZURE_CLIENT_CERTIFICATE_PATH")
 	a.files = watchCredentialFiles(certificate, os.Getenv("AZURE_FEDERATED_TOKEN_FILE"))
 	loaded, _ := a.files.digest()

@@ -71,6 +71,17 @@ func openScripted(t *testing.T, url string, responses ...http.HandlerFunc) (obje
 	return b, s
 }
 
+// A server that has worked with one release of StreamHouse must accept the requests of the next one.
+func TestAzureServiceVersionIsFixed(t *testing.T) {
+	versions := make(chan []string, 1)
+	b, _ := openScripted(t, azureURL, func(w http.ResponseWriter, r *http.Request) {
+		versions <- r.Header.Values("X-Ms-Version")
+		azureDeleted(w, r)
+	})
+	require.NoError(t, calls["delete"](t, b))
+	require.Equal(t, []string{"2026-06-06"}, <-versions)
+}
+
 func text(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }
 }

@@ -3,9 +3,11 @@ package object_test
 import (
 	"cmp"
 	"crypto/rand"
+	"crypto/sha1"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -150,6 +152,20 @@ func TestExpiredTokenIsReplaced(t *testing.T) {
 			require.NoError(t, calls["delete"](t, b))
 		})
 	}
+}
+
+func TestManagedIdentityOfServiceFabric(t *testing.T) {
+	isolate(t)
+	service := httptest.NewTLSServer(http.HandlerFunc(issueToken))
+	t.Cleanup(service.Close)
+	t.Setenv("AZURE_TOKEN_CREDENTIALS", "ManagedIdentityCredential")
+	t.Setenv("IDENTITY_ENDPOINT", service.URL)
+	t.Setenv("IDENTITY_HEADER", "secret")
+	t.Setenv("IDENTITY_SERVER_THUMBPRINT", fmt.Sprintf("%X", sha1.Sum(service.Certificate().Raw)))
+	endpoint, trust := serveTLS(t, azureDeleted)
+	b, err := object.Open(t.Context(), azureURL+endpoint, trust)
+	require.NoError(t, err)
+	require.NoError(t, calls["delete"](t, b))
 }
 
 func TestRejectionBySTSIsDenial(t *testing.T) {

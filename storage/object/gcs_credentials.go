@@ -30,6 +30,7 @@ func newGoogleTokens(o options) *googleTokens {
 	direct := newTransport(o)
 	direct.Proxy = nil // the metadata server is link-local
 	client, metadataClient := newTokenClient(o, newTransport(o)), newTokenClient(o, direct)
+	client.Transport, metadataClient.Transport = gcsTokenWatch{client.Transport}, gcsTokenWatch{metadataClient.Transport}
 	path := googleCredentialsPath()
 	// A file that is briefly missing must not make the node switch to the service account of its machine.
 	usesFile := os.Getenv("GOOGLE_APPLICATION_CREDENTIALS") != ""
@@ -99,4 +100,14 @@ func googleMetadataToken(ctx context.Context, client *http.Client) (*auth.Token,
 		return nil, errNoToken
 	}
 	return &auth.Token{Value: res.AccessToken, Expiry: time.Now().Add(time.Duration(res.ExpiresIn) * time.Second)}, nil
+}
+
+// gcsTokenWatch passes every response to noteTokenResponse.
+type gcsTokenWatch struct{ base http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (t gcsTokenWatch) RoundTrip(req *http.Request) (*http.Response, error) {
+	res, err := t.base.RoundTrip(req)
+	noteTokenResponse(req.Context(), res)
+	return res, err
 }

@@ -148,16 +148,6 @@ func isRejection(status int) bool {
 	return status == http.StatusBadRequest || status == http.StatusUnauthorized || status == http.StatusForbidden
 }
 
-// tokenTransport passes every response to noteTokenResponse.
-type tokenTransport struct{ base http.RoundTripper }
-
-// RoundTrip implements http.RoundTripper.
-func (t tokenTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	res, err := t.base.RoundTrip(req)
-	noteTokenResponse(req.Context(), res)
-	return res, err
-}
-
 // newTokenClient returns a client for the token services of Google and Microsoft.
 func newTokenClient(o options, t *http.Transport) *http.Client {
 	t.DisableKeepAlives = true // renewals are rare, and must not inherit a dead connection
@@ -165,5 +155,5 @@ func newTokenClient(o options, t *http.Transport) *http.Client {
 	if o.tokenTransport != nil {
 		base = o.tokenTransport
 	}
-	return &http.Client{Transport: tokenTransport{base}, Timeout: o.tokenTimeout}
+	return &http.Client{Transport: base, Timeout: o.tokenTimeout}
 }
