@@ -81,13 +81,13 @@ type ConsumerConfig struct {
 	// FetchBytes is the maximum size of one response for a partition, and limits how much of a partition is fetched ahead
 	// of Poll, from 1 KiB to 16 MiB. The default is 1 MiB for a response, and 4 MiB for a partition.
 	FetchBytes int
-	// FetchMaxWait is the longest time for which a node without new records stays silent, from 1 ms to 60 s. The default
+	// FetchMaxWait is how long a node without new records may wait before it responds, from 1 ms to 60 s. The default
 	// is 5 s. The consumer checks for a new leader if the node is half a second late, and uses another node if it is 5 s
 	// late. A node that supports streams sends a heartbeat at least once a second, so the check starts after 2 s of
 	// silence at the latest. While other data arrives on the connection, as on a slow link, the consumer waits for the
 	// stream's next response for up to six times the sum of FetchMaxWait and 5 s.
 	//
-	// A node that supports streams cancels a single read after 10 s, whatever FetchMaxWait is. The consumer then retries.
+	// A single read, as from a slow object store, may take FetchMaxWait and 5 s. The consumer then retries it.
 	//
 	// The node sends a record as soon as it arrives, so a long wait adds no latency.
 	FetchMaxWait time.Duration

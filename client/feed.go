@@ -115,6 +115,7 @@ func (f *feed) connect(ctx context.Context, wg *sync.WaitGroup) (partitionStream
 	options := &streamhousev1.ConsumePartitionsOptions{
 		Group: f.r.cfg.Group, Isolation: f.r.cfg.Isolation.proto(), RecordBatches: true, WindowBytes: int64(f.credit),
 		HeartbeatInterval: durationpb.New(min(f.r.cfg.FetchMaxWait, maxHeartbeatInterval)),
+		ReadTimeout:       durationpb.New(f.r.cfg.FetchMaxWait + fetchGrace),
 	}
 	f.r.mu.Unlock()
 	_ = stream.Send(&streamhousev1.ConsumePartitionsRequest{Options: options}) // Recv returns the actual error

@@ -90,6 +90,16 @@ func TestRequestsFitTheLowestRequestLimit(t *testing.T) {
 	})
 }
 
+func TestFetchMaxWaitExtendsTheReadTimeout(t *testing.T) {
+	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
+		f.cluster.MoveAll("t", 0, 0)
+		requireIdle(t, f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}, FetchMaxWait: time.Minute}), 10*time.Millisecond)
+		_, requests := f.observed[0].take()
+		require.Equal(t, 65*time.Second, requests[0].GetOptions().GetReadTimeout().AsDuration())
+	})
+}
+
 func TestFollowingTheTailNeedsNoRequestForEachRecord(t *testing.T) {
 	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
 		t.Helper()

@@ -44,6 +44,8 @@ type StreamOptions struct {
 	WindowBytes int64
 	// HeartbeatInterval is 0 if the client wants no heartbeats.
 	HeartbeatInterval time.Duration
+	// ReadTimeout limits one read. It is 0 for the default.
+	ReadTimeout time.Duration
 	// Responses limits the memory of the reads.
 	Responses *inflight.Limiter
 }
@@ -122,6 +124,8 @@ func (o StreamOptions) validate() error {
 		return reason.Invalid("window_bytes", "got %d; must not be negative", o.WindowBytes)
 	case o.HeartbeatInterval < 0:
 		return reason.Invalid("heartbeat_interval", "got %s; must not be negative", o.HeartbeatInterval)
+	case o.ReadTimeout < 0 || o.ReadTimeout > maxReadTimeout:
+		return reason.Invalid("read_timeout", "got %s; must be from 0 to %s", o.ReadTimeout, maxReadTimeout)
 	case o.Group != "":
 		return locate.CheckGroupName(o.Group)
 	default:

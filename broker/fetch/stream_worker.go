@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -13,9 +14,10 @@ import (
 )
 
 const (
-	// cursorReadTimeout limits one read. The heartbeats continue while it hangs, so only an error tells the client to try
-	// another node.
-	cursorReadTimeout = 10 * time.Second
+	// A read has a timeout, because the heartbeats continue while it hangs, so only an error tells the client to try
+	// another node. The maximum is the time that the Go client can allow for a long poll.
+	defaultReadTimeout = 10 * time.Second
+	maxReadTimeout     = 65 * time.Second
 	// While a client does not read, a worker with records checks every turnCheckInterval whether the node needs their
 	// memory. It drops them if so, and in any case after maxTurnWait.
 	turnCheckInterval = 100 * time.Millisecond
@@ -92,7 +94,7 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	}
 	ctx, response := s.Responses.WithResponse(ctx)
 	defer response.End()
-	f, err := at.readWithin(ctx, cursorReadTimeout, j.maxBytes)
+	f, err := at.readWithin(ctx, cmp.Or(s.ReadTimeout, defaultReadTimeout), j.maxBytes)
 	if err != nil {
 		return false, err
 	}

@@ -53,6 +53,12 @@ func (r *readStream) serve() error {
 		}
 		opts.HeartbeatInterval = interval.AsDuration()
 	}
+	if timeout := r.options.GetReadTimeout(); timeout != nil {
+		if err := timeout.CheckValid(); err != nil {
+			return reason.Invalid("read_timeout", "%s", err)
+		}
+		opts.ReadTimeout = timeout.AsDuration()
+	}
 	return r.broker.Reader().ServeStream(r.stream.Context(), opts, updateFromProto(first), r)
 }
 

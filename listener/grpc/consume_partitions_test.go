@@ -357,6 +357,18 @@ func TestLeaderlessShardLeavesTheOthers(t *testing.T) {
 	})
 }
 
+func TestClientChoosesTheReadTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newStreamNode(t, false, 1, Config{})
+		n.store(t, 0, "old")
+		n.UploadAs(t, "0", n.topic.PartitionIDs[0], 1)
+		n.History.Set(func() { n.History.Hangs = true })
+		s := n.open(t, &partitionsRequest{Options: &partitionsOptions{ReadTimeout: durationpb.New(15 * time.Second)}, Open: cursors(1)})
+		s.expect(14 * time.Second)
+		s.expect(2*time.Second, "1:OBJECT_STORE_UNAVAILABLE")
+	})
+}
+
 func TestHungObjectStoreLeavesTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newStreamNode(t, false, 101, Config{})
@@ -456,6 +468,7 @@ func TestInvalidRequestEndsTheStream(t *testing.T) {
 	for field, requests := range map[string][]*partitionsRequest{
 		"window_bytes":       {{Options: &partitionsOptions{WindowBytes: -1}}},
 		"heartbeat_interval": {{Options: &partitionsOptions{HeartbeatInterval: durationpb.New(-1)}}},
+		"read_timeout":       {{Options: &partitionsOptions{ReadTimeout: durationpb.New(66 * time.Second)}}},
 		"isolation":          {{Options: &partitionsOptions{Isolation: 9}}},
 		"group":              {{Options: &partitionsOptions{Group: "a\nb"}}},
 		"options":            {{}, {Options: &partitionsOptions{}}},

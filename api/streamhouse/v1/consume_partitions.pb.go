@@ -24,7 +24,8 @@ const (
 
 // ConsumePartitionsRequest changes what a stream reads. The stream has one cursor for each of its partitions, which
 // follows the partition until it is closed. The node applies the fields in the order of their numbers, and ignores the
-// IDs of cursors that are not open. An invalid request ends the stream with INVALID_FIELD.
+// IDs of cursors that are not open. An invalid field of a cursor, except its ID, closes only that cursor. Any other
+// invalid request ends the stream with INVALID_FIELD.
 type ConsumePartitionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The options of the stream. Only the first request may have them.
@@ -140,8 +141,10 @@ type ConsumePartitionsOptions struct {
 	WindowBytes int64 `protobuf:"varint,4,opt,name=window_bytes,json=windowBytes,proto3" json:"window_bytes,omitempty"`
 	// If set, the node sends a heartbeat immediately, and then at about this interval. It is raised to at least 125 ms.
 	HeartbeatInterval *durationpb.Duration `protobuf:"bytes,5,opt,name=heartbeat_interval,json=heartbeatInterval,proto3" json:"heartbeat_interval,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The time after which a single read fails, which closes its cursor. The default is 10 s, and the maximum is 65 s.
+	ReadTimeout   *durationpb.Duration `protobuf:"bytes,6,opt,name=read_timeout,json=readTimeout,proto3" json:"read_timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumePartitionsOptions) Reset() {
@@ -205,6 +208,13 @@ func (x *ConsumePartitionsOptions) GetWindowBytes() int64 {
 func (x *ConsumePartitionsOptions) GetHeartbeatInterval() *durationpb.Duration {
 	if x != nil {
 		return x.HeartbeatInterval
+	}
+	return nil
+}
+
+func (x *ConsumePartitionsOptions) GetReadTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.ReadTimeout
 	}
 	return nil
 }
@@ -580,13 +590,14 @@ const file_streamhouse_v1_consume_partitions_proto_rawDesc = "" +
 	"\x05pause\x18\x04 \x03(\x04R\x05pause\x12\x16\n" +
 	"\x06resume\x18\x05 \x03(\x04R\x06resume\x12!\n" +
 	"\fcredit_bytes\x18\x06 \x01(\x03R\vcreditBytes\x12C\n" +
-	"\x0ecursor_credits\x18\a \x03(\v2\x1c.streamhouse.v1.CursorCreditR\rcursorCredits\"\xfd\x01\n" +
+	"\x0ecursor_credits\x18\a \x03(\v2\x1c.streamhouse.v1.CursorCreditR\rcursorCredits\"\xbb\x02\n" +
 	"\x18ConsumePartitionsOptions\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x127\n" +
 	"\tisolation\x18\x02 \x01(\x0e2\x19.streamhouse.v1.IsolationR\tisolation\x12%\n" +
 	"\x0erecord_batches\x18\x03 \x01(\bR\rrecordBatches\x12!\n" +
 	"\fwindow_bytes\x18\x04 \x01(\x03R\vwindowBytes\x12H\n" +
-	"\x12heartbeat_interval\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x11heartbeatInterval\"\xc7\x01\n" +
+	"\x12heartbeat_interval\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x11heartbeatInterval\x12<\n" +
+	"\fread_timeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vreadTimeout\"\xc7\x01\n" +
 	"\x06Cursor\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1c\n" +
@@ -651,14 +662,15 @@ var file_streamhouse_v1_consume_partitions_proto_depIdxs = []int32{
 	3, // 2: streamhouse.v1.ConsumePartitionsRequest.cursor_credits:type_name -> streamhouse.v1.CursorCredit
 	6, // 3: streamhouse.v1.ConsumePartitionsOptions.isolation:type_name -> streamhouse.v1.Isolation
 	7, // 4: streamhouse.v1.ConsumePartitionsOptions.heartbeat_interval:type_name -> google.protobuf.Duration
-	8, // 5: streamhouse.v1.ConsumePartitionsResponse.records:type_name -> streamhouse.v1.ConsumedRecord
-	9, // 6: streamhouse.v1.ConsumePartitionsResponse.error:type_name -> streamhouse.v1.Error
-	5, // 7: streamhouse.v1.ConsumePartitionsResponse.heartbeat:type_name -> streamhouse.v1.StreamHeartbeat
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	7, // 5: streamhouse.v1.ConsumePartitionsOptions.read_timeout:type_name -> google.protobuf.Duration
+	8, // 6: streamhouse.v1.ConsumePartitionsResponse.records:type_name -> streamhouse.v1.ConsumedRecord
+	9, // 7: streamhouse.v1.ConsumePartitionsResponse.error:type_name -> streamhouse.v1.Error
+	5, // 8: streamhouse.v1.ConsumePartitionsResponse.heartbeat:type_name -> streamhouse.v1.StreamHeartbeat
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_consume_partitions_proto_init() }
