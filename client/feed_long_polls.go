@@ -13,7 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/abandon"
 )
 
-// upgradeCheckInterval is how long a feed uses long polls before it tries the stream again. It also does so after a
+// upgradeCheckInterval is how long a feed uses long polls before it retries the stream. It also does so after a
 // failed connection, but a proxy can hide the restart of a node.
 const upgradeCheckInterval = 5 * time.Minute
 

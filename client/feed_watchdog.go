@@ -14,7 +14,7 @@ import (
 // A former leader still serves its cursors, but with an extra hop, and a sick one does so slowly or not at all. A
 // feed's watchdog therefore refreshes the metadata if the node is unfit, is late with a heartbeat, or no longer lists
 // a shard in its heartbeats, and moves the cursors once the metadata names another leader. If the leader is unknown or
-// unreachable, the cursors leave a sick node for any other. If the node stays silent, the watchdog ends the feed.
+// unreachable, the cursors leave a sick node for any other. If the node stays unresponsive, the watchdog ends the feed.
 
 const (
 	// feedCheckInterval is the time between two checks of a feed.

@@ -15,7 +15,7 @@ import (
 //
 // # Checklist for upgrading bbolt or raft-boltdb
 //
-// This package relies on the following internals. They were verified against bbolt v1.4.3 and raft-boltdb v2.3.1. Each
+// This package relies on the following internals. They were verified against bbolt v1.5.1 and raft-boltdb v2.3.1. Each
 // item names the upstream source to compare, and the tests that fail if the assumption no longer holds. A mismatch in
 // items 1 to 7 is serious, because a node would report healthy files as corrupt.
 //

@@ -24,7 +24,7 @@ type segment struct {
 	// staleEnd is the position up to which the file may hold bytes from its previous use or from a torn write. It is
 	// accessed only by the goroutine that writes.
 	staleEnd int64
-	// zeroedEnd is the position up to which zerosAhead has filled the file. Only the goroutine that writes uses it too.
+	// zeroedEnd is the position up to which zerosAhead has filled the file. It is accessed like staleEnd.
 	zeroedEnd int64
 
 	scanned []scannedEntry // result of the scan in open; released by wal.visit
