@@ -235,7 +235,10 @@ func (rd *Reader) newCursor(ctx context.Context, r Read) (*cursor, error) {
 
 // next reads at the cursor, passes the batches to handle and advances the cursor. It returns the high watermark.
 func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandler) (highWatermark int64, err error) {
-	q := readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation, following: c.following}
+	q := readQuery{
+		offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation,
+		streaming: c.streaming, following: c.following,
+	}
 	f, err := c.rd.readVisible(ctx, c.ref, q, c.end)
 	if c.streaming && searchEndedEarly(ctx, err) {
 		q.wait = 0 // The timeout of the search must not cut a long poll short.

@@ -64,7 +64,7 @@ func (rd *Reader) readStored(ctx context.Context, ref locate.PartitionRef, q rea
 			q.offset, ref.Partition = f.Offset, f.manifest
 		}
 		ref.Partition, q.following = rd.locator.Relocate(ref.Partition), true
-		if err := rd.awaitRecord(ctx, ref.Partition, q, min(time.Until(until), pollRecheckInterval)); err != nil {
+		if err := rd.awaitRecord(ctx, ref.Partition, q, q.nextWait(ctx, until)); err != nil {
 			return ReadResult{}, err
 		}
 	}

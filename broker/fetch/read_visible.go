@@ -42,6 +42,8 @@ type readQuery struct {
 	maxBytes  int
 	wait      time.Duration
 	isolation Isolation
+	// streaming is set if the reader waits until its deadline, instead of getting an empty response before it.
+	streaming bool
 	// following allows the records that a leader has pushed to this node, whose ends may be old. It is set once the reader
 	// has waited for them, or will read on in any case.
 	following bool

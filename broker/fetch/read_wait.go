@@ -18,6 +18,16 @@ import (
 // exists.
 const pollRecheckInterval = 5 * time.Second
 
+// nextWait returns how long a long poll that ends at until waits before it reads again. A stream waits for its deadline
+// instead of reading shortly before it, because a query that the deadline interrupts would count as an outage.
+func (q readQuery) nextWait(ctx context.Context, until time.Time) time.Duration {
+	d := min(time.Until(until), pollRecheckInterval)
+	if q.streaming && routing.FitWait(ctx, d) < d {
+		return d + pollRecheckInterval
+	}
+	return d
+}
+
 // awaitRecord waits for at most d, until a read at q.offset is worth repeating. A follower does not wait for its own
 // replica, which learns of commits later than the leader and may lag. It fails only if ctx is done.
 func (rd *Reader) awaitRecord(ctx context.Context, p *fsm.Partition, q readQuery, d time.Duration) (err error) {

@@ -61,7 +61,7 @@ func TestIdleLongPollsReturnNothing(t *testing.T) {
 }
 
 func TestIdleStreamAtItsDeadlineIsNoOutage(t *testing.T) {
-	for _, timeout := range []time.Duration{time.Second, 7 * time.Second, 10 * time.Second, 100 * time.Second} {
+	for _, timeout := range []time.Duration{time.Second, 7 * time.Second, 10 * time.Second, time.Minute, 100 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, Config{})
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
