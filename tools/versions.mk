@@ -5,11 +5,12 @@ GOLANGCI_LINT_VERSION      := v2.16.0
 BUF_VERSION                := v1.76.0
 PROTOC_GEN_GO_VERSION      := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
-ALERTMANAGER_VERSION       := v0.35.1
 HELM_VERSION               := v4.2.0
 NFPM_VERSION               := v2.49.2
 ACTIONLINT_VERSION         := v1.7.12
 GOVULNCHECK_VERSION        := v1.11.0
+# Later releases of Alertmanager lack their web interface in the module, so go install cannot build them.
+ALERTMANAGER_VERSION       := v0.31.1
 # The emulators of Google Cloud Storage and Azure Blob Storage, and two more S3 servers from conda-forge.
 FAKE_GCS_SERVER_VERSION    := v1.56.1
 AZURITE_VERSION            := v3.38.0
