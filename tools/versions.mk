@@ -6,7 +6,7 @@ BUF_VERSION                := v1.76.0
 PROTOC_GEN_GO_VERSION      := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
 HELM_VERSION               := v4.2.0
-NFPM_VERSION               := v2.49.2
+NFPM_VERSION               := v2.49.1
 ACTIONLINT_VERSION         := v1.7.12
 GOVULNCHECK_VERSION        := v1.11.0
 # Later releases of Alertmanager lack their web interface in the module, so go install cannot build them.
