@@ -51,6 +51,8 @@ func TestMirrorMaker(t *testing.T) {
 		"sync.topic.configs.interval.seconds": "5",
 		"house.offset.flush.interval.ms":      "1000",
 		"house.plugin.discovery":              "service_load",
+		// MirrorMaker syncs configs only for the copies that it has listed, and its first listing races with their creation.
+		"refresh.topics.interval.seconds": "5",
 	}), "--clusters", "house")
 	c.runWithKilledNodes(t, pipeline{
 		app: mirrorMaker, write: produceNumbers(t, sourceAddrs, "mirrored-ledger"), topic: "mirrored-ledger", parseNumber: parseDecimal,
