@@ -25,7 +25,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/streamhouse/streamhouse/internal/certs/issue"
-	"github.com/streamhouse/streamhouse/storage/object"
 )
 
 // storeStartTimeout only detects a server that hangs.
@@ -174,6 +173,16 @@ func StartGCS(tb testing.TB) Store {
 	return Store{scheme: "gs", params: url.Values{"endpoint": {endpoint}}}
 }
 
+// azuriteVersion makes the harness's client ask for a service version that Azurite knows. Azurite's check stays on,
+// because the nodes must pass it too.
+type azuriteVersion struct{}
+
+// Do implements policy.Policy.
+func (azuriteVersion) Do(req *policy.Request) (*http.Response, error) {
+	req.Raw().Header["x-ms-version"] = []string{"2026-06-06"}
+	return req.Next()
+}
+
 // StartAzure starts Azurite, an emulator of Azure Blob Storage.
 func StartAzure(tb testing.TB) Store {
 	tb.Helper()
@@ -187,7 +196,7 @@ func StartAzure(tb testing.TB) Store {
 	})
 	client, err := container.NewClientFromConnectionString("AccountName="+account+";AccountKey="+key+";BlobEndpoint="+endpoint, Bucket,
 		&container.ClientOptions{ClientOptions: azcore.ClientOptions{
-			Retry: policy.RetryOptions{MaxRetries: -1}, PerCallPolicies: []policy.Policy{object.AzureVersion{}},
+			Retry: policy.RetryOptions{MaxRetries: -1}, PerCallPolicies: []policy.Policy{azuriteVersion{}},
 		}})
 	if err != nil {
 		tb.Fatal(err)

@@ -38,7 +38,7 @@ func (b *azureBucket) newClient(l location, o options) (*container.Client, error
 		return nil, l.invalid("container name must have 3 to 63 lower-case letters, digits and single hyphens; the account belongs in ?account=…")
 	}
 	env := func(name string) string { return strings.TrimSpace(os.Getenv(name)) } // a secret from a file often ends in a newline
-	opts := &container.ClientOptions{ClientOptions: azureOptions(newHTTPClient(o, verifyAzure), AzureVersion{})}
+	opts := &container.ClientOptions{ClientOptions: azureOptions(newHTTPClient(o, verifyAzure), azureVersion{})}
 	if s := env(azureConnectionVar); s != "" {
 		if len(l.params) > 0 { // otherwise, the URL could name one account while the records go to another
 			return nil, l.invalid("%s already names the account; unset it, or remove account and endpoint from the URL", azureConnectionVar)
@@ -82,13 +82,13 @@ func azureOptions(client *http.Client, step policy.Policy) azcore.ClientOptions 
 	return azcore.ClientOptions{Transport: client, Retry: policy.RetryOptions{MaxRetries: -1}, PerCallPolicies: []policy.Policy{step}}
 }
 
-// AzureVersion is a step of the SDK's pipeline that fixes the version of the Blob service. The SDK's default rises with
+// azureVersion is a step of the SDK's pipeline that fixes the version of the Blob service. The SDK's default rises with
 // its releases, and a server that does not know it yet, such as Azurite, rejects every request.
-type AzureVersion struct{}
+type azureVersion struct{}
 
 // Do implements policy.Policy.
-func (AzureVersion) Do(req *policy.Request) (*http.Response, error) {
-	req.Raw().Header["x-ms-version"] = []string{"2026-06-06"} //nolint:staticcheck // the SDK uses this key, not the canonical one
+func (azureVersion) Do(req *policy.Request) (*http.Response, error) {
+	req.Raw().Header["x-ms-version"] = []string{"2026-06-06"} // The SDK uses this key, not the canonical one.
 	return req.Next()
 }
 
