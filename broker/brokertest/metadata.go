@@ -24,6 +24,7 @@ type Metadata struct {
 	changed  chan struct{}
 	Lag      bool  // commits become visible only at the next barrier
 	Down     error // if set, Barrier and Propose return it
+	Hangs    bool  // Barrier waits until its context is done, as it does without a quorum
 	Barriers int
 	LeaderID string
 	onView   func() // see OnView
@@ -196,6 +197,10 @@ func (m *Metadata) publishLocked() {
 
 // Barrier implements locate.Metadata.
 func (m *Metadata) Barrier(ctx context.Context) error {
+	if m.Hangs {
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.Barriers++

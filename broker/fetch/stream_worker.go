@@ -9,7 +9,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -78,27 +77,13 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	if err := s.rd.auth.Wait(ctx, s.rd.auth.Delay(ctx)); err != nil {
 		return false, err
 	}
-	if j.position == nil {
-		j.position, err = s.rd.newCursor(ctx, Read{
-			Topic: j.Topic, Partition: j.Partition, PartitionID: j.PartitionID, Offset: j.Offset, Group: s.Group, Isolation: s.Isolation,
-		})
-	} else {
-		err = j.position.refresh(ctx)
-	}
-	if err != nil {
-		return false, err
-	}
-	at := j.position
-	if j.outage != nil && (j.from.key == historyLane || at.offset >= s.Isolation.End(s.rd.knownEnds(at.ref.Partition))) {
-		return false, j.outage
-	}
 	ctx, response := s.Responses.WithResponse(ctx)
 	defer response.End()
-	f, err := at.readWithin(ctx, cmp.Or(s.ReadTimeout, defaultReadTimeout), j.maxBytes)
+	f, err := s.readInTime(ctx, j)
 	if err != nil {
 		return false, err
 	}
-	end := f.HighWatermark
+	at, end := j.position, f.HighWatermark
 	if len(f.Batches) == 0 && f.Offset == at.offset && at.following {
 		return at.offset >= end, nil
 	}
@@ -112,20 +97,41 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	return at.offset >= end, err
 }
 
-// readWithin reads at the cursor without waiting for new records. It cancels the read instead of giving it a deadline,
-// until which it would search for a leader.
-func (c *cursor) readWithin(ctx context.Context, timeout time.Duration, maxBytes int) (ReadResult, error) {
+// readInTime applies the read timeout to locateAndRead. It cancels the read instead of giving it a deadline, until which
+// it would search for a leader.
+func (s *stream) readInTime(ctx context.Context, j *job) (ReadResult, error) {
+	timeout := cmp.Or(s.ReadTimeout, defaultReadTimeout)
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(timeout, cancel).Stop()
-	f, err := c.rd.readVisible(readCtx, c.ref, readQuery{
-		offset: c.offset, maxBytes: maxBytes, isolation: c.isolation, following: c.following,
-		transferTime: routing.LeaderTimeout - routing.QueryTimeout,
-	}, c.end)
+	f, err := s.locateAndRead(readCtx, j)
 	if err != nil && readCtx.Err() != nil && ctx.Err() == nil && reason.Of(err).Reason == reason.Canceled {
-		err = reason.New(reason.DeadlineExceeded, "the read at offset %d did not finish within %s", c.offset, timeout)
+		err = reason.New(reason.DeadlineExceeded, "the read did not finish within %s", timeout)
 	}
 	return f, err
+}
+
+// locateAndRead reads at a cursor without waiting for new records. Locating a partition that this node does not know
+// needs the metadata leader, so it can block as long as the read itself.
+func (s *stream) locateAndRead(ctx context.Context, j *job) (f ReadResult, err error) {
+	if j.position == nil {
+		j.position, err = s.rd.newCursor(ctx, Read{
+			Topic: j.Topic, Partition: j.Partition, PartitionID: j.PartitionID, Offset: j.Offset, Group: s.Group, Isolation: s.Isolation,
+		})
+	} else {
+		err = j.position.refresh(ctx)
+	}
+	if err != nil {
+		return f, err
+	}
+	at := j.position
+	if j.outage != nil && (j.from.key == historyLane || at.offset >= s.Isolation.End(s.rd.knownEnds(at.ref.Partition))) {
+		return f, j.outage
+	}
+	return s.rd.readVisible(ctx, at.ref, readQuery{
+		offset: at.offset, maxBytes: j.maxBytes, isolation: at.isolation, following: at.following,
+		transferTime: routing.LeaderTimeout - routing.QueryTimeout,
+	}, at.end)
 }
 
 // awaitTurn acquires s.turn for a worker that holds records. It returns false if the worker should drop them instead,
@@ -153,12 +159,15 @@ func (s *stream) awaitTurn(ctx context.Context) bool {
 }
 
 // send sends the result of a read, unless the cursor was paused or closed during the read, or other responses have used
-// the credit or the quota. The caller holds s.turn, so the last two cannot happen now.
+// the credit. The caller holds s.turn, so the latter cannot happen now.
+//
+// A quota delays the next reads instead, as it does for unary ones. If it withheld this response, the user's other
+// readers could starve the stream by keeping the user in debt.
 func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *inflight.Response) error {
 	s.mu.Lock()
 	wanted := j.state == running && !j.paused && s.credit > 0
 	s.mu.Unlock()
-	if !wanted || len(f.Batches) > 0 && s.rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes) == 0 {
+	if !wanted {
 		return errNotSent
 	}
 	return j.position.deliver(ctx, &f, j.maxBytes, func(f *ReadResult) (int64, int, error) {

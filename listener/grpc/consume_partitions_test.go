@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,9 +20,11 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -366,6 +369,46 @@ func TestClientChoosesTheReadTimeout(t *testing.T) {
 		s := n.open(t, &partitionsRequest{Options: &partitionsOptions{ReadTimeout: durationpb.New(15 * time.Second)}, Open: cursors(1)})
 		s.expect(14 * time.Second)
 		s.expect(2*time.Second, "1:OBJECT_STORE_UNAVAILABLE")
+	})
+}
+
+// The node cannot tell whether the topic has just been created.
+func TestCursorOfAnUnknownTopicTimesOutWithoutAQuorum(t *testing.T) {
+	onEveryNode(t, 1, func(t *testing.T, n *streamNode) {
+		t.Helper()
+		n.Meta.Hangs = true
+		s := n.open(t, &partitionsRequest{Open: append(cursors(1), &streamhousev1.Cursor{Id: 2, Topic: "unknown"})})
+		s.expect(9*time.Second, "1:")
+		s.expect(2*time.Second, "2:DEADLINE_EXCEEDED")
+	})
+}
+
+// Readers that wait for each other's charges keep their user in debt all the time.
+func TestStreamSharesAQuotaWithOtherReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const perSecond, seconds = 2000, 100
+		n := newStreamNode(t, true, 1, Config{})
+		n.Meta.FinishUpgrade(t)
+		quota := access.Quota{User: access.DefaultUser, Kind: access.ConsumeBytes, PerSecond: perSecond}
+		require.NoError(t, n.broker.Auth().Admin().SetQuotas(auth.WithCall(t.Context(), auth.SocketCaller(), ""), []access.Quota{quota}))
+		for range 3 * seconds {
+			n.store(t, 0, strings.Repeat("v", perSecond/2))
+		}
+		var others atomic.Int32
+		for range 2 {
+			rpc, err := n.client.ConsumeStream(t.Context(), &streamhousev1.ConsumeStreamRequest{Topic: "t", MaxBytes: 1})
+			require.NoError(t, err)
+			go func() {
+				for _, err := rpc.Recv(); err == nil; _, err = rpc.Recv() {
+					others.Add(1)
+				}
+			}()
+		}
+		synctest.Wait()
+		s := n.open(t, &partitionsRequest{Open: []*streamhousev1.Cursor{{Id: 1, Topic: "t", MaxBytes: 1}}})
+		ours := len(s.within(seconds * time.Second))
+		require.InEpsilon(t, 2*seconds, ours+int(others.Load()), 0.1, "all responses")
+		require.InEpsilon(t, others.Load()/2, ours, 0.1, "the stream's share")
 	})
 }
 
