@@ -373,9 +373,9 @@ func (x *CursorCredit) GetBytes() int64 {
 
 // ConsumePartitionsResponse has the next records of one cursor, the error that has closed a cursor, or a heartbeat.
 //
-// The first response of a cursor does not wait for records. If the cursor is at the end of its partition, then no later
-// record had been acknowledged when the cursor was opened. A later response always advances next_offset. Cursors that
-// have records take turns.
+// The first response of a cursor does not wait for records. If it does not advance next_offset, then no later record was
+// readable when the cursor was opened. Every later response advances next_offset. The ends in a response that advances it
+// may come from a lagging replica. Cursors that have records take turns.
 type ConsumePartitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the cursor, or 0 in a heartbeat.
