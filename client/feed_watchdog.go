@@ -141,15 +141,16 @@ func (f *feed) followLeaders(sick, checkLed bool) (unsettled bool) {
 				unsettled = true
 				r.c.recheckLeaders(t.name) // The metadata of any of its topics names the shard's leader.
 			}
-			if sick && leader == nil {
-				leader = f.fitForwarder(shard)
+			if sick && !isReachable(leader) {
+				leader = f.fitForwarder(shard, leader)
 			}
-			if leader == f.node || leader != nil && leader.grpc.GetState() == connectivity.TransientFailure {
+			if leader == f.node || !isReachable(leader) {
 				leader = nil
 			}
 			leaders[shard] = leader
 		}
-		if leader != nil && (leader != c.avoid || time.Since(c.startedAt) > avoidDuration) {
+		// A cursor returns to a leader that has failed it only after a response. Otherwise, a slow read might never finish.
+		if leader != nil && (leader != c.avoid || c.p.retries == 0 && time.Since(c.startedAt) > avoidDuration) {
 			c.p.closeCursor()
 			r.fetchLocked(c.p)
 		}
@@ -157,10 +158,12 @@ func (f *feed) followLeaders(sick, checkLed bool) (unsettled bool) {
 	return unsettled
 }
 
-// fitForwarder returns the node that would get a new cursor of a shard. It returns nil if that node is unfit, because
-// the cursors would otherwise alternate between unfit nodes.
-func (f *feed) fitForwarder(shard uint32) *conn {
-	n, err := f.r.c.leader(shard, nil)
+func isReachable(n *conn) bool { return n != nil && n.grpc.GetState() != connectivity.TransientFailure }
+
+// fitForwarder returns the node that would get a new cursor of a shard whose leader is nil or unreachable. It returns
+// nil if that node is unfit, because the cursors would otherwise alternate between unfit nodes.
+func (f *feed) fitForwarder(shard uint32, leader *conn) *conn {
+	n, err := f.r.c.leader(shard, leader)
 	if err != nil || n.unfit.Load() {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 // forwardPorts replaces the client with one that reaches the first nodes at addrs, and none at its advertised address.
@@ -54,6 +55,55 @@ func TestConsumerLeavesUnfitNodeIfTheLeaderIsUnreachable(t *testing.T) {
 		require.Equal(t, [2]int{opened[1], opened[0]}, f.takeOpenedCursors())
 		f.write(t, 0, nil)
 		poll(t, r, 1)
+	})
+}
+
+// The client knows the leader's address to have worked, so it would send each new cursor there first.
+func TestConsumerLeavesUnfitNodeIfTheLeaderHasBecomeUnreachable(t *testing.T) {
+	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
+		route, loseRoute := context.WithCancel(t.Context())
+		defer loseRoute()
+		addrs := []string{"first:1", "second:1"}
+		f.Client = newClient(t, client.Config{Addrs: addrs, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+			if i := slices.Index(addrs, addr); i >= 0 {
+				return f.dial(ctx, f.nodes[i].Addr())
+			}
+			if route.Err() != nil {
+				return nil, net.ErrClosed
+			}
+			conn, err := f.dial(ctx, addr)
+			if err == nil {
+				context.AfterFunc(route, func() { _ = conn.Close() })
+			}
+			return conn, err
+		}})
+		r := f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}})
+		requireIdle(t, r, 10*time.Second)
+		loseRoute()
+		requireIdle(t, r, 10*time.Second)
+		require.Zero(t, f.takeOpenedCursors()[1], "the cursor is at the first address")
+		f.makeUnfit(0)
+		requireIdle(t, r, 3*time.Second)
+		require.Equal(t, [2]int{0, 1}, f.takeOpenedCursors())
+		f.write(t, 0, nil)
+		poll(t, r, 1)
+	})
+}
+
+// The leader has lost its access to the object store, and the other node's access is slow.
+func TestConsumerCompletesASlowReadBeforeItReturnsToTheLeader(t *testing.T) {
+	testObserved(t, 1, func(t *testing.T, f *observedFixture) {
+		t.Helper()
+		f.write(t, 0, nil)
+		f.nodes[0].Before = onMethods(func() error { return errNoLeader }, "Consume")
+		f.nodes[1].Before = onMethods(func() error { return pause.For(t.Context(), 9*time.Second) }, "Consume")
+		r := f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}, FetchMaxWait: 5 * time.Second})
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		records, err := r.Poll(ctx)
+		require.NoError(t, err)
+		require.Len(t, records, 1)
 	})
 }
 
