@@ -3,9 +3,14 @@ package main
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client/clienttest"
 )
 
 // fill imports the given number of records into each partition of the topic t, and returns their values in order.
@@ -68,6 +73,24 @@ func TestMemberFindsAllStartOffsetsTogether(t *testing.T) {
 	out, calls := s.countCalls("consume t --group g --from beginning")
 	require.ElementsMatch(t, strings.Fields(want), strings.Fields(out))
 	require.Equal(t, 1, calls["ListOffsets"])
+}
+
+// The consumer starts a partition at its first record if the command has not positioned it.
+func TestMemberPrintsNothingIfTheSearchForItsStartFails(t *testing.T) {
+	testVirtual(t, func(t *testing.T, s *shell) {
+		s.ok("old\n", "produce", "t", "--create", "1")
+		var searches atomic.Int32
+		s.node.Before = func(method string) error {
+			if method == "ListOffsets" && searches.Add(1) == 1 {
+				return clienttest.Error(codes.DataLoss, streamhousev1.ErrorReason_ERROR_REASON_CORRUPT_DATA, "a segment is corrupt", nil)
+			}
+			return nil
+		}
+		res := s.run("", "consume", "t", "--group", "g", "--from", "0s", "--follow")
+		require.Contains(t, res.stderr, "a segment is corrupt")
+		require.Empty(t, res.stdout)
+		require.EqualValues(t, -1, s.cluster.Offset("g", "t", 0))
+	})
 }
 
 func TestMemberChecksAllCompactedPartitionsTogether(t *testing.T) {

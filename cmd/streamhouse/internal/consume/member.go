@@ -27,8 +27,6 @@ type member struct {
 	positioned map[client.TopicPartition]bool
 	// rebalanced is set if a callback has run since the last check, so that the assignment may have changed.
 	rebalanced bool
-	// callbackErr is the first error from a rebalance callback.
-	callbackErr error
 	// idleSince is when the member last had partitions, and lastDescribe is when it last called DescribeGroup.
 	// lastStatus is the last status line that it printed.
 	idleSince, lastDescribe time.Time
@@ -62,7 +60,7 @@ func (r *session) readAsMember(ctx context.Context, parts []int32) error {
 	return r.run(ctx, cfg, func() error { return r.loop(ctx, m.check) })
 }
 
-// noteRebalance records the result of a callback for check.
+// noteRebalance records the result of a callback.
 func (m *member) noteRebalance(err error) {
 	m.rebalanced = true
 	if m.callbackErr == nil && !errors.Is(err, client.ErrNotOwned) {
@@ -102,11 +100,8 @@ func (m *member) onRevoked(ctx context.Context) error {
 	return m.commit(ctx)
 }
 
-// check returns an error if a callback has failed, or if the member should stop waiting for records or partitions.
+// check returns an error if the member should stop waiting for records or partitions.
 func (m *member) check(ctx context.Context) error {
-	if m.callbackErr != nil {
-		return m.callbackErr
-	}
 	if m.rebalanced || len(m.reading) == 0 {
 		m.rebalanced = false
 		m.setReading(m.consumer.Assignment())

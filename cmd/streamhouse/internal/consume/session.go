@@ -60,6 +60,8 @@ type session struct {
 	// buffered holds records that arrived while stdout was blocked. paused is set while the partitions are paused.
 	buffered []client.Record
 	paused   bool
+	// callbackErr is the first error from a rebalance callback, which runs during a poll.
+	callbackErr error
 	// leaving is set once the session no longer waits for the downstream program.
 	leaving bool
 	// idleTimeout limits the wait for records from a partition that has unread records.
@@ -144,11 +146,13 @@ func (r *session) poll(ctx context.Context) ([]client.Record, error) {
 	records, err := r.consumer.Poll(timeoutCtx)
 	r.lastPoll = time.Now()
 	switch {
-	case err == nil:
+	case err == nil && r.callbackErr == nil:
 		r.lastRecords = r.lastPoll
 		return records, nil
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
+	case r.callbackErr != nil: // The records may precede --from.
+		return nil, r.callbackErr
 	case errors.Is(err, context.DeadlineExceeded) && timeoutCtx.Err() != nil:
 		r.noteSkipping()
 		return nil, nil
