@@ -31,10 +31,8 @@ func TestCombinedFaults(t *testing.T) {
 	c := startCluster(t)
 	c.startArchive()
 	w, n := startWorkload(t, c, drivers), newNemesis(c, s)
-	defer func() {
-		logTotals(t, w)
-		t.Logf("seed %d, faults:%s", s.seed, formatCounts(n.counts))
-	}()
+	// This is a single message, so that the cause of a failure stays near the end of a stage's summary.
+	defer func() { t.Logf("seed %d, faults:%s\n%s", s.seed, formatCounts(n.counts), formatTotals(w)) }()
 	mirror, queue, deleted := startStandby(w), startJobs(c, s), startUndeletes(c, s)
 	keeping, following := startApplication(c, "keeping", true), startApplication(c, "following", false)
 	mixed := startMixedGroup(c, s)
@@ -134,16 +132,14 @@ func requireValid(t *testing.T, j *journal) *checker {
 // loggedError matches the warnings and errors in the logs of librdkafka and of the Java client.
 var loggedError = regexp.MustCompile(`(?m)^(?:%[0-5]\|.*?\| |\[.*?\] (?:WARN|ERROR) \S+ - )(.*)`)
 
-// logTotals prints the errors of all clients, including those that the libraries have retried, and the work they did.
-func logTotals(t *testing.T, w *workload) {
-	t.Helper()
+// formatTotals lists the errors of all clients, including those that the libraries have retried, and the work they did.
+func formatTotals(w *workload) string {
 	w.readJournals()
 	for library, p := range w.processes {
 		for _, match := range loggedError.FindAllStringSubmatch(p.Log(), -1) {
 			w.countError(library, match[1])
 		}
 	}
-	t.Logf("client errors:%s", formatCounts(w.errors))
 
 	outcomes := map[string]string{"begin": "abandoned", "committing": "with an unknown outcome", "committed": "committed", "aborted": "aborted"}
 	totals, producers := make(map[string]int), make(map[string]bool)
@@ -163,7 +159,7 @@ func logTotals(t *testing.T, w *workload) {
 		}
 		totals[library+": records read"] += len(c.read)
 	}
-	t.Logf("totals:%s", formatCounts(totals))
+	return fmt.Sprintf("client errors:%s\ntotals:%s", formatCounts(w.errors), formatCounts(totals))
 }
 
 func formatCounts(counts map[string]int) string {
