@@ -3,7 +3,6 @@ package benchmarks
 import (
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -156,28 +155,6 @@ func headlines(tb testing.TB, root string) string {
 	}
 	cpu := func(load string) string { return resultOf(everydaySection, againstKafka+load+cpuSuffix) }
 	throughput := func(load string) string { return resultOf(everydaySection, againstKafka+load+throughputSuffix) }
-	saturated := fmt.Sprintf(`| Log lines with lz4 and with zstd, vs. Apache Kafka's defaults | %s× and %s× the CPU time per record, %s× and %s× the throughput |
-| 100 producers that wait for each record, vs. Apache Kafka's defaults | %s× the CPU time per record, %s× the throughput |
-| Sustained writes with fsync and uploads to an S3 server, vs. Apache Kafka's defaults with neither | %s× the throughput |
-| Bursts of writes, vs. Apache Kafka and NATS JetStream when they also fsync | %s× and %s× the throughput |
-| Reading recent records, vs. Apache Kafka | %s× the throughput |
-| Sustained writes, vs. Apache Kafka | %s× the resident memory |
-| Median failover after a leader is killed | %s for the Go client, %s for Java, %s for librdkafka, %s for franz-go |
-`,
-		cpu(lz4Load), cpu(zstdLoad), throughput(lz4Load), throughput(zstdLoad),
-		cpu(manyProducersLoad), throughput(manyProducersLoad),
-		resultOf(sustainedSection, s3Label),
-		resultOf(comparisonSection, syncedKafkaLabel), resultOf(comparisonSection, syncedJetStreamLabel),
-		resultOf(sustainedSection, readBackLabel),
-		resultOf(sustainedSection, memoryLabel),
-		resultOf(failoverSection, failoverLabel(goClientName)), resultOf(failoverSection, failoverLabel(javaName)),
-		resultOf(failoverSection, failoverLabel(librdkafkaName)), resultOf(failoverSection, failoverLabel(franzGoName)))
-	const header = "| Workload | Result |\n| --- | --- |\n"
-	page, err := os.ReadFile(filepath.Join(root, performancePage))
-	require.NoError(tb, err)
-	if !strings.Contains(string(page), againstKafka+slowLoad+cpuSuffix) {
-		return header + saturated // The fixed rates have not been published.
-	}
 	fixed := func(workload string, loads ...string) string {
 		list := func(suffix string) string {
 			var ratios []string
@@ -189,10 +166,20 @@ func headlines(tb testing.TB, root string) string {
 		return fmt.Sprintf("| %s, vs. Apache Kafka's defaults | %s the CPU time, %s the end-to-end p99 |\n",
 			workload, list(cpuSuffix), list(p99Suffix))
 	}
-	// The fixed rates replace two rows in which StreamHouse does not lose.
-	return header + fixed("50, 1,000 and 10,000 records/s", slowLoad, mediumLoad, fastLoad) +
-		fixed("100 records/s with 20 groups, and with 1,000 partitions", manyGroupsLoad, manyPartitionsLoad) +
-		regexp.MustCompile(`.*(100 producers|resident memory).*\n`).ReplaceAllString(saturated, "")
+	saturated := fmt.Sprintf(`| Log lines with lz4 and with zstd, vs. Apache Kafka's defaults | %s× and %s× the CPU time per record, %s× and %s× the throughput |
+| Sustained writes with fsync and uploads to an S3 server, vs. Apache Kafka's defaults with neither | %s× the throughput |
+| Bursts of writes, vs. Apache Kafka and NATS JetStream when they also fsync | %s× and %s× the throughput |
+| Reading recent records, vs. Apache Kafka | %s× the throughput |
+| Median failover after a leader is killed | %s for the Go client, %s for Java, %s for librdkafka, %s for franz-go |
+`,
+		cpu(lz4Load), cpu(zstdLoad), throughput(lz4Load), throughput(zstdLoad),
+		resultOf(sustainedSection, s3Label),
+		resultOf(comparisonSection, syncedKafkaLabel), resultOf(comparisonSection, syncedJetStreamLabel),
+		resultOf(sustainedSection, readBackLabel),
+		resultOf(failoverSection, failoverLabel(goClientName)), resultOf(failoverSection, failoverLabel(javaName)),
+		resultOf(failoverSection, failoverLabel(librdkafkaName)), resultOf(failoverSection, failoverLabel(franzGoName)))
+	return "| Workload | Result |\n| --- | --- |\n" + fixed("50, 1,000 and 10,000 records/s", slowLoad, mediumLoad, fastLoad) +
+		fixed("100 records/s with 20 groups, and with 1,000 partitions", manyGroupsLoad, manyPartitionsLoad) + saturated
 }
 
 // twoDigits formats a value with two significant digits. A third one would be noise.
@@ -275,8 +262,12 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 			{label: idleLabel},
 			{label: downloadLabel},
 		},
-		failoverSection: {{label: "other", value: 9}},
-		everydaySection: {{label: "other", value: 9}},
+		failoverSection:   {{label: "other", value: 9}},
+		everydaySection:   {{label: "other", value: 9}},
+		fixedRatesSection: {{label: "other", value: 9}},
+	}
+	for i, label := range mainFixedRateRows() {
+		runs[fixedRatesSection] = append(runs[fixedRatesSection], result{label: label, value: float64(30 + i)})
 	}
 	for i, label := range mainEverydayRows() {
 		runs[everydaySection] = append(runs[everydaySection], result{label: label, value: float64(20 + i)})
@@ -285,7 +276,7 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 		runs[failoverSection] = append(runs[failoverSection], result{label: label, value: float64(10 + i), unit: "s"})
 	}
 	var markers strings.Builder
-	for _, s := range append(slices.Collect(maps.Keys(runs)), fixedRatesSection) {
+	for s := range runs {
 		fmt.Fprintf(&markers, "<!-- begin %s: generated by %s -->\n<!-- end %[1]s -->\n", s.name, s.command)
 	}
 	root := t.TempDir()
@@ -299,21 +290,20 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 		require.Equal(t, []result{{label: "other", value: 9}}, rest)
 		require.ElementsMatch(t, results, slices.Concat(main, rest))
 	}
-	require.Regexp(t, `(?s)S3 server.* 1\.0×.*Kafka and NATS.* 2\.0× and 3\.0×.*Reading.* 4\.0×.* 5\.0× the resident`, headlines(t, root))
-	require.Regexp(t, `lz4 and with zstd.* 20× and 21× the CPU.* 24× and 25× the throughput.*\n.*100 producers.* 23× the CPU.* 27× the`, headlines(t, root))
-	require.Contains(t, headlines(t, root), "10 s for the Go client, 11 s for Java, 12 s for librdkafka, 13 s for franz-go")
-
-	before := headlines(t, root)
-	fixed := []result{{label: "other", value: 9}}
-	for i, label := range mainFixedRateRows() {
-		fixed = append(fixed, result{label: label, value: float64(30 + i)})
+	rows := strings.Split(strings.TrimSpace(headlines(t, root)), "\n")[2:]
+	want := []string{
+		`10,000 records/s.* 30×, 31× and 32× the CPU time, 35×, 36× and 37× the end-to-end p99`,
+		`20 groups.* 33× and 34× the CPU time, 38× and 39× the end-to-end p99`,
+		`lz4 and with zstd.* 20× and 21× the CPU.* 24× and 25× the throughput`,
+		`S3 server.* 1\.0×`,
+		`Kafka and NATS.* 2\.0× and 3\.0×`,
+		`Reading.* 4\.0×`,
+		`10 s for the Go client, 11 s for Java, 12 s for librdkafka, 13 s for franz-go`,
 	}
-	fixedRatesSection.writeTables(t, root, "a machine", fixed)
-	rows := strings.Split(headlines(t, root), "\n")
-	require.Len(t, rows, strings.Count(before, "\n")+1)
-	require.Regexp(t, `10,000 records/s.* 30×, 31× and 32× the CPU time, 35×, 36× and 37× the end-to-end p99`, rows[2])
-	require.Regexp(t, `20 groups.* 33× and 34× the CPU time, 38× and 39× the end-to-end p99`, rows[3])
-	require.Regexp(t, `lz4 and with zstd.*S3 server.*Reading`, strings.Join(rows[4:], " "))
+	require.Len(t, rows, len(want))
+	for i, pattern := range want {
+		require.Regexp(t, pattern, rows[i])
+	}
 }
 
 func writePage(t *testing.T, root, page, text string) {
