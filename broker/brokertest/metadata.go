@@ -3,6 +3,7 @@ package brokertest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -199,7 +201,7 @@ func (m *Metadata) publishLocked() {
 func (m *Metadata) Barrier(ctx context.Context) error {
 	if m.Hangs {
 		<-ctx.Done()
-		return ctx.Err()
+		return errors.Join(metadata.ErrNoLeader, ctx.Err())
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -85,6 +85,8 @@ type stream struct {
 	// reservedBytes is the total size limit of the running reads that are not blocked.
 	reservedBytes int64
 	lastTicket    uint64
+	// overdrawing is the cursor that may send while the user is in debt, or nil; see claimOverdraftLocked.
+	overdrawing *streamCursor
 }
 
 // ServeStream serves a stream of many partitions, starting with the given request. It returns when ctx is done, the

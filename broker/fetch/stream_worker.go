@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -159,13 +160,11 @@ func (s *stream) awaitTurn(ctx context.Context) bool {
 }
 
 // send sends the result of a read, unless the cursor was paused or closed during the read, or other responses have used
-// the credit. The caller holds s.turn, so the latter cannot happen now.
-//
-// A quota delays the next reads instead, as it does for unary ones. If it withheld this response, the user's other
-// readers could starve the stream by keeping the user in debt.
+// the credit or the quota. The caller holds s.turn, so this stream cannot use either of them now.
 func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *inflight.Response) error {
+	inDebt := len(f.Batches) > 0 && s.rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes) == 0
 	s.mu.Lock()
-	wanted := j.state == running && !j.paused && s.credit > 0
+	wanted := j.state == running && !j.paused && s.credit > 0 && (!inDebt || s.claimOverdraftLocked(j.streamCursor))
 	s.mu.Unlock()
 	if !wanted {
 		return errNotSent
@@ -183,4 +182,18 @@ func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *infli
 		s.trace.records += int64(records)
 		return next, records, nil
 	})
+}
+
+// claimOverdraftLocked reports whether a cursor may send although its user is in debt. If not, the cursor may become the
+// one that can do so after its next read.
+//
+// All workers wait for the same debt, so if all of them could send, the stream would exceed its quota by dozens of
+// responses. If none could, the user's other readers would starve the stream, because they keep the user in debt. One
+// cursor therefore acts like such a reader. It is the one that has waited longest, so that slow reads get their turn too.
+func (s *stream) claimOverdraftLocked(c *streamCursor) bool {
+	holder := s.overdrawing
+	if holder == nil || holder.state != queued && holder.state != running || c.ticket < holder.ticket {
+		s.overdrawing = c
+	}
+	return holder == c
 }
