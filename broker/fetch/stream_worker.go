@@ -98,8 +98,8 @@ func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	return at.offset >= end, err
 }
 
-// readInTime applies the read timeout to locateAndRead. It cancels the read instead of giving it a deadline, until which
-// it would search for a leader.
+// readInTime applies the read timeout to locateAndRead. It cancels the read instead of giving it a deadline, until
+// which it would search for a leader.
 func (s *stream) readInTime(ctx context.Context, j *job) (ReadResult, error) {
 	timeout := cmp.Or(s.ReadTimeout, defaultReadTimeout)
 	readCtx, cancel := context.WithCancel(ctx)
@@ -184,12 +184,12 @@ func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *infli
 	})
 }
 
-// claimOverdraftLocked reports whether a cursor may send although its user is in debt. If not, the cursor may become the
-// one that can do so after its next read.
+// claimOverdraftLocked reports whether a cursor may send although its user is in debt. If not, the cursor may become
+// the one that can do so after its next read.
 //
 // All workers wait for the same debt, so if all of them could send, the stream would exceed its quota by dozens of
 // responses. If none could, the user's other readers would starve the stream, because they keep the user in debt. One
-// cursor therefore acts like such a reader. It is the one that has waited longest, so that slow reads get their turn too.
+// cursor therefore acts like such a reader. It is the one that has waited longest, so that slow reads get their turn.
 func (s *stream) claimOverdraftLocked(c *streamCursor) bool {
 	holder := s.overdrawing
 	if holder == nil || holder.state != queued && holder.state != running || c.ticket < holder.ticket {
