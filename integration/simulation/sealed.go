@@ -116,15 +116,23 @@ func (n *nemesis) corruptPage(ctx context.Context, f *Fault) error {
 	if len(refs) == 0 {
 		return nil
 	}
-	name := page.Copies(refs[f.Random>>2%uint64(len(refs))].Object)[f.Random>>1%2]
+	ref := &refs[f.Random>>2%uint64(len(refs))]
+	name := page.Copies(ref.Object)[f.Random>>1%2]
 	s.sealing.damaged.Store(name, true)
 	s.sealing.count(corruptPages, 1)
-	if f.Random%2 == 0 {
-		s.trace.Event("nemesis", "removed page %s", name)
-		return s.c.Bucket.Remove(ctx, name)
+	if f.Random%2 != 0 {
+		s.trace.Event("nemesis", "flipped a bit in page %s", name)
+		if err := s.c.Bucket.FlipBit(ctx, name, bits.Reverse64(f.Random)); err != nil {
+			return err
+		}
+		// A few bits of a zstd frame do not affect its contents. The scrubber has nothing to repair after a flip of one
+		// of those, so the copy is removed instead.
+		if _, err := page.ReadCopy(ctx, s.c.Bucket.Direct(), name, ref); page.Damaged(err) {
+			return nil
+		}
 	}
-	s.trace.Event("nemesis", "flipped a bit in page %s", name)
-	return s.c.Bucket.FlipBit(ctx, name, bits.Reverse64(f.Random))
+	s.trace.Event("nemesis", "removed page %s", name)
+	return s.c.Bucket.Remove(ctx, name)
 }
 
 func (s *sim) hasDamagedCopy(ref fsm.Reference) bool {
