@@ -75,6 +75,8 @@ type stream struct {
 	wg  sync.WaitGroup
 	// turn is held while a message is sent.
 	turn chan struct{}
+	// overdraft is held by the worker that may send while the user is in debt; see awaitOverdraft.
+	overdraft chan struct{}
 
 	mu      sync.Mutex // also guards the cursors and the lanes
 	trace   *streamTrace
@@ -85,8 +87,6 @@ type stream struct {
 	// reservedBytes is the total size limit of the running reads that are not blocked.
 	reservedBytes int64
 	lastTicket    uint64
-	// overdrawing is the cursor that may send while the user is in debt, or nil; see claimOverdraftLocked.
-	overdrawing *streamCursor
 }
 
 // ServeStream serves a stream of many partitions, starting with the given request. It returns when ctx is done, the
@@ -98,7 +98,8 @@ func (rd *Reader) ServeStream(ctx context.Context, opts StreamOptions, first Str
 		return err
 	}
 	s := &stream{
-		StreamOptions: opts, rd: rd, client: client, turn: make(chan struct{}, 1), trace: trace, credit: newCredit(opts.WindowBytes),
+		StreamOptions: opts, rd: rd, client: client, trace: trace, credit: newCredit(opts.WindowBytes),
+		turn: make(chan struct{}, 1), overdraft: make(chan struct{}, 1),
 		cursors: make(map[uint64]*streamCursor), topics: make(map[string]map[int32]*streamCursor), lanes: make(map[laneKey]*lane),
 	}
 	// A read that has a deadline searches for a leader until then, but a cursor should report a missing one.

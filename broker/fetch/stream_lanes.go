@@ -80,6 +80,8 @@ type job struct {
 	maxBytes int
 	outage   error
 	released bool // maxBytes no longer counts in stream.reservedBytes
+	// endOverdraft is set if the job may send while the user is in debt.
+	endOverdraft func()
 }
 
 // mayRun reports whether a cursor has something to do, apart from the stream's credit.

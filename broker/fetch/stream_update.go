@@ -64,6 +64,8 @@ type streamCursor struct {
 	paused   bool
 	credit   credit
 	failure  error // is sent instead of further records
+	// overQuota means that its last records were dropped because the user was in debt. Only its worker uses it.
+	overQuota bool
 
 	lane    *lane         // set while it is queued
 	element *list.Element // its place in that lane

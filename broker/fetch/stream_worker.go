@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
@@ -75,6 +76,12 @@ func (s *stream) finish(j *job, atEnd bool, err error) *job {
 func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	defer grpcserver.RecoverPanic(&err)
 	defer time.AfterFunc(blockedAfter, func() { s.releaseBlocked(j) }).Stop()
+	if j.overQuota {
+		if j.endOverdraft, err = s.awaitOverdraft(ctx); err != nil {
+			return false, err
+		}
+		defer j.endOverdraft()
+	}
 	if err := s.rd.auth.Wait(ctx, s.rd.auth.Delay(ctx)); err != nil {
 		return false, err
 	}
@@ -105,6 +112,9 @@ func (s *stream) readInTime(ctx context.Context, j *job) (ReadResult, error) {
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(timeout, cancel).Stop()
+	if j.endOverdraft != nil {
+		defer time.AfterFunc(blockedAfter, j.endOverdraft).Stop() // A blocked lane must not stop the others.
+	}
 	f, err := s.locateAndRead(readCtx, j)
 	if err != nil && readCtx.Err() != nil && ctx.Err() == nil && reason.Of(err).Reason == reason.Canceled {
 		err = reason.New(reason.DeadlineExceeded, "the read did not finish within %s", timeout)
@@ -162,9 +172,9 @@ func (s *stream) awaitTurn(ctx context.Context) bool {
 // send sends the result of a read, unless the cursor was paused or closed during the read, or other responses have used
 // the credit or the quota. The caller holds s.turn, so this stream cannot use either of them now.
 func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *inflight.Response) error {
-	inDebt := len(f.Batches) > 0 && s.rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes) == 0
+	j.overQuota = j.endOverdraft == nil && len(f.Batches) > 0 && s.rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes) == 0
 	s.mu.Lock()
-	wanted := j.state == running && !j.paused && s.credit > 0 && (!inDebt || s.claimOverdraftLocked(j.streamCursor))
+	wanted := j.state == running && !j.paused && s.credit > 0 && !j.overQuota
 	s.mu.Unlock()
 	if !wanted {
 		return errNotSent
@@ -184,16 +194,19 @@ func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *infli
 	})
 }
 
-// claimOverdraftLocked reports whether a cursor may send although its user is in debt. If not, the cursor may become
-// the one that can do so after its next read.
+// awaitOverdraft waits until a worker may send although its user is in debt. The result passes that right on to the
+// next worker, and may be called more than once.
 //
 // All workers wait for the same debt, so if all of them could send, the stream would exceed its quota by dozens of
-// responses. If none could, the user's other readers would starve the stream, because they keep the user in debt. One
-// cursor therefore acts like such a reader. It is the one that has waited longest, so that slow reads get their turn.
-func (s *stream) claimOverdraftLocked(c *streamCursor) bool {
-	holder := s.overdrawing
-	if holder == nil || holder.state != queued && holder.state != running || c.ticket < holder.ticket {
-		s.overdrawing = c
+// responses. If none could, the user's other readers would starve the stream, because they keep the user in debt. The
+// cursors whose records were dropped therefore take turns to act like one such reader, which waits for the current
+// debt, reads, and sends. The quota thus costs a response at most one additional read. A read that blocks lets the next
+// worker start, and still sends when it ends. Its bytes add to the debt like any others.
+func (s *stream) awaitOverdraft(ctx context.Context) (end func(), err error) {
+	select {
+	case s.overdraft <- struct{}{}:
+		return sync.OnceFunc(func() { <-s.overdraft }), nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	return holder == c
 }

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,11 +19,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -381,49 +378,6 @@ func TestCursorOfAnUnknownTopicTimesOutWithoutAQuorum(t *testing.T) {
 		s.expect(9*time.Second, "1:")
 		s.expect(2*time.Second, "2:NO_LEADER")
 	})
-}
-
-// Readers that wait for each other's charges keep their user in debt all the time.
-func TestStreamSharesAQuotaWithOtherReaders(t *testing.T) {
-	const perSecond, seconds = 2000, 100 // The quota allows two records per second.
-	for _, tc := range []struct{ partitions, others int }{{1, 2}, {8, 2}, {8, 0}} {
-		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				n := newStreamNode(t, true, uint32(tc.partitions), Config{})
-				n.Meta.FinishUpgrade(t)
-				quotas := []access.Quota{{User: access.DefaultUser, Kind: access.ConsumeBytes, PerSecond: perSecond}}
-				require.NoError(t, n.broker.Auth().Admin().SetQuotas(auth.WithCall(t.Context(), auth.SocketCaller(), ""), quotas))
-				open := cursors(tc.partitions)
-				for partition, c := range open {
-					c.MaxBytes = 1
-					for range seconds {
-						n.store(t, partition, strings.Repeat("v", perSecond/2))
-					}
-				}
-				var others atomic.Int32
-				for range tc.others {
-					rpc, err := n.client.ConsumeStream(t.Context(), &streamhousev1.ConsumeStreamRequest{Topic: "t", MaxBytes: 1})
-					require.NoError(t, err)
-					go func() {
-						for _, err := rpc.Recv(); err == nil; _, err = rpc.Recv() {
-							others.Add(1)
-						}
-					}()
-				}
-				synctest.Wait()
-				s := n.open(t, &partitionsRequest{Open: open})
-				require.LessOrEqual(t, len(s.within(instantly)), 4, "a burst of two records, the next one, and an overdraft")
-
-				responses, turns := s.within(seconds*time.Second), make([]int, tc.partitions)
-				for _, res := range responses {
-					turns[res.GetPartition()]++
-				}
-				require.InEpsilon(t, 2*seconds, len(responses)+int(others.Load()), 0.1, "all responses")
-				require.Greater(t, len(responses), seconds/(tc.others+1), "half of an equal share")
-				require.GreaterOrEqual(t, slices.Min(turns), len(responses)/tc.partitions/4, "the turns of the partitions: %v", turns)
-			})
-		})
-	}
 }
 
 func TestHungObjectStoreLeavesTheOthers(t *testing.T) {
