@@ -75,7 +75,7 @@ type stream struct {
 	wg  sync.WaitGroup
 	// turn is held while a message is sent.
 	turn chan struct{}
-	// overdraft is held by the worker that may send while the user is in debt; see awaitOverdraft.
+	// overdraft admits one worker at a time to send while the user is in debt; see awaitOverdraft.
 	overdraft chan struct{}
 
 	mu      sync.Mutex // also guards the cursors and the lanes

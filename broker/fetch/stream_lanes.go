@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/locate"
@@ -53,6 +54,8 @@ type lane struct {
 	// up to outageTicket, which have waited at the same time. Otherwise, each of them would block for just as long.
 	outage       error
 	outageTicket uint64
+	// overdrawing is set while one of the lane's jobs may send although the user is in debt.
+	overdrawing atomic.Bool
 }
 
 func (l *lane) maxWorkers() int {
@@ -80,8 +83,8 @@ type job struct {
 	maxBytes int
 	outage   error
 	released bool // maxBytes no longer counts in stream.reservedBytes
-	// endOverdraft is set if the job may send while the user is in debt.
-	endOverdraft func()
+	// passOverdraft is set if the job may send while the user is in debt. Its first call releases stream.overdraft.
+	passOverdraft func()
 }
 
 // mayRun reports whether a cursor has something to do, apart from the stream's credit.

@@ -64,7 +64,7 @@ type streamCursor struct {
 	paused   bool
 	credit   credit
 	failure  error // is sent instead of further records
-	// overQuota means that its last records were dropped because the user was in debt. Only its worker uses it.
+	// overQuota means that a read was dropped for the quota since its last response. Only its worker uses it.
 	overQuota bool
 
 	lane    *lane         // set while it is queued

@@ -76,11 +76,10 @@ func (s *stream) finish(j *job, atEnd bool, err error) *job {
 func (s *stream) read(ctx context.Context, j *job) (atEnd bool, err error) {
 	defer grpcserver.RecoverPanic(&err)
 	defer time.AfterFunc(blockedAfter, func() { s.releaseBlocked(j) }).Stop()
-	if j.overQuota {
-		if j.endOverdraft, err = s.awaitOverdraft(ctx); err != nil {
-			return false, err
-		}
-		defer j.endOverdraft()
+	if j.overQuota && s.awaitOverdraft(ctx, j.from) {
+		j.passOverdraft = sync.OnceFunc(func() { <-s.overdraft })
+		defer j.passOverdraft()
+		defer j.from.overdrawing.Store(false)
 	}
 	if err := s.rd.auth.Wait(ctx, s.rd.auth.Delay(ctx)); err != nil {
 		return false, err
@@ -112,8 +111,8 @@ func (s *stream) readInTime(ctx context.Context, j *job) (ReadResult, error) {
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(timeout, cancel).Stop()
-	if j.endOverdraft != nil {
-		defer time.AfterFunc(blockedAfter, j.endOverdraft).Stop() // A blocked lane must not stop the others.
+	if j.passOverdraft != nil {
+		defer time.AfterFunc(blockedAfter, j.passOverdraft).Stop()
 	}
 	f, err := s.locateAndRead(readCtx, j)
 	if err != nil && readCtx.Err() != nil && ctx.Err() == nil && reason.Of(err).Reason == reason.Canceled {
@@ -172,13 +171,17 @@ func (s *stream) awaitTurn(ctx context.Context) bool {
 // send sends the result of a read, unless the cursor was paused or closed during the read, or other responses have used
 // the credit or the quota. The caller holds s.turn, so this stream cannot use either of them now.
 func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *inflight.Response) error {
-	j.overQuota = j.endOverdraft == nil && len(f.Batches) > 0 && s.rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes) == 0
+	if j.passOverdraft == nil && len(f.Batches) > 0 && s.rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes) == 0 {
+		j.overQuota = true
+		return errNotSent
+	}
 	s.mu.Lock()
-	wanted := j.state == running && !j.paused && s.credit > 0 && !j.overQuota
+	wanted := j.state == running && !j.paused && s.credit > 0
 	s.mu.Unlock()
 	if !wanted {
 		return errNotSent
 	}
+	j.overQuota = false
 	return j.position.deliver(ctx, &f, j.maxBytes, func(f *ReadResult) (int64, int, error) {
 		next, records, used, err := s.client.SendRecords(&j.Cursor, f, response)
 		if err != nil {
@@ -194,19 +197,25 @@ func (s *stream) send(ctx context.Context, j *job, f ReadResult, response *infli
 	})
 }
 
-// awaitOverdraft waits until a worker may send although its user is in debt. The result passes that right on to the
-// next worker, and may be called more than once.
+// awaitOverdraft acquires s.overdraft, with which a worker may send although its user is in debt. It returns false if
+// the worker must read without that right.
 //
 // All workers wait for the same debt, so if all of them could send, the stream would exceed its quota by dozens of
 // responses. If none could, the user's other readers would starve the stream, because they keep the user in debt. The
 // cursors whose records were dropped therefore take turns to act like one such reader, which waits for the current
-// debt, reads, and sends. The quota thus costs a response at most one additional read. A read that blocks lets the next
-// worker start, and still sends when it ends. Its bytes add to the debt like any others.
-func (s *stream) awaitOverdraft(ctx context.Context) (end func(), err error) {
+// debt, reads, and sends.
+//
+// A read that blocks keeps its right, but passes s.overdraft on, so that it does not stop the other lanes. Until it
+// ends, no other worker of its lane gets the right. They would block in turn, and then all send at once.
+func (s *stream) awaitOverdraft(ctx context.Context, l *lane) bool {
 	select {
 	case s.overdraft <- struct{}{}:
-		return sync.OnceFunc(func() { <-s.overdraft }), nil
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return false
 	}
+	if l.overdrawing.Swap(true) {
+		<-s.overdraft
+		return false
+	}
+	return true
 }

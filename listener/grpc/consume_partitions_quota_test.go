@@ -41,6 +41,17 @@ func (n *streamNode) fillForQuota(t *testing.T, partitions int) []*streamhousev1
 	return open
 }
 
+// uploadForQuota moves the records of the cursors' partitions to the object store.
+func (n *streamNode) uploadForQuota(t *testing.T, open []*streamhousev1.Cursor) {
+	t.Helper()
+	for _, c := range open {
+		n.UploadAs(t, strconv.Itoa(int(c.GetPartition())), n.topic.PartitionIDs[c.GetPartition()], quotaSeconds)
+		for _, s := range n.Shards {
+			s.Set(func() { clear(s.LocalLogStart) }) // It applies to all partitions.
+		}
+	}
+}
+
 // startOtherReaders starts readers of partition 0, and returns the number of their responses.
 func (n *streamNode) startOtherReaders(t *testing.T, readers int) *atomic.Int32 {
 	t.Helper()
@@ -93,12 +104,7 @@ func TestThrottledStreamRepeatsFewReads(t *testing.T) {
 		n := newStreamNode(t, false, 40, Config{})
 		n.limitConsumers(t)
 		open := n.fillForQuota(t, 40)
-		for partition := range open {
-			n.UploadAs(t, strconv.Itoa(partition), n.topic.PartitionIDs[partition], quotaSeconds)
-			for _, s := range n.Shards {
-				s.Set(func() { clear(s.LocalLogStart) }) // It applies to all partitions.
-			}
-		}
+		n.uploadForQuota(t, open)
 		responses := n.open(t, &partitionsRequest{Open: open}).within(quotaSeconds * time.Second)
 		require.InEpsilon(t, 2*quotaSeconds, len(responses), 0.1)
 		reads := n.historyReads()
@@ -109,10 +115,10 @@ func TestThrottledStreamRepeatsFewReads(t *testing.T) {
 
 func TestHungObjectStoreLeavesTheOthersOfAUserInDebt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newStreamNode(t, true, 2, Config{})
+		n := newStreamNode(t, false, 40, Config{})
 		n.limitConsumers(t)
-		open := n.fillForQuota(t, 2)
-		n.Upload(t, n.topic.PartitionIDs[1], quotaSeconds)
+		open := n.fillForQuota(t, 40)
+		n.uploadForQuota(t, open[1:])
 		n.startOtherReaders(t, 2)
 		options := &partitionsOptions{ReadTimeout: durationpb.New(time.Minute)}
 		s := n.open(t, &partitionsRequest{Options: options, Open: open[1:]})
@@ -121,6 +127,7 @@ func TestHungObjectStoreLeavesTheOthersOfAUserInDebt(t *testing.T) {
 			require.Less(t, sent, 10, "no read was dropped")
 		}
 		n.History.Set(func() { n.History.Hangs = true })
-		require.GreaterOrEqual(t, len(s.send(&partitionsRequest{Open: open[:1]}).within(30*time.Second)), 10, "half of an equal share")
+		require.NotEmpty(t, s.send(&partitionsRequest{Open: open[:1]}).within(7*time.Second), "the hung cursors share one turn")
+		require.GreaterOrEqual(t, len(s.within(30*time.Second)), 10, "half of an equal share")
 	})
 }
