@@ -99,6 +99,21 @@ func (s *sim) inventory(ctx context.Context) (listed map[string]bool, stored []s
 	return listed, stored, nil
 }
 
+// awaitObjectRepairs waits until no retained record is in an object that a fault has corrupted or removed. That takes
+// no fixed time, because a new leader of a shard must first find the object, and then repairs it after a second check.
+func (s *sim) awaitObjectRepairs(ctx context.Context) error {
+	s.c.Bucket.Settle() // otherwise a hanging request would block the scrubber for a minute
+	return retryHealed(ctx, "wait for the repair of objects", func(ctx context.Context) error {
+		listed, _, err := s.inventory(ctx)
+		for _, name := range slices.Sorted(maps.Keys(listed)) {
+			if strings.HasSuffix(name, segmentSuffix) && s.sealing.isDamaged(name) {
+				return fmt.Errorf("object %s is still damaged", name)
+			}
+		}
+		return err
+	})
+}
+
 // sealedObjects reports for each object with a sealed segment whether any such segment has retained records.
 func (s *sim) sealedObjects(ctx context.Context, view *fsm.View) (map[string]bool, error) {
 	retained := make(map[string]bool)

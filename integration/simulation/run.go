@@ -155,15 +155,12 @@ func scrubFlags() map[string]string {
 	return map[string]string{"scrub-interval": "2s", "scrub-bytes-per-second": "256MiB", retainFlag: "64MiB"}
 }
 
-// repairTime covers several rounds of the scrubber, which repairs an object after two checks have found it corrupt.
-const repairTime = 12 * time.Second
-
 // forceObjectReads gives the nodes time to repair corrupt objects, and then makes them truncate their logs. From then
 // on, uploaded records are read from the object store. The nodes must run with scrubFlags.
 func (s *sim) forceObjectReads(ctx context.Context) error {
-	s.c.Bucket.Settle() // otherwise a hanging request would block the scrubber for a minute
-	if err := pause.For(ctx, repairTime); err != nil {
-		return err
+	// Only a later read can tell whether an object that is still corrupt has lost any records.
+	if err := s.awaitObjectRepairs(ctx); err != nil {
+		s.trace.Event("run", "%v", err)
 	}
 	s.trace.Event("run", "restarting the nodes to truncate their logs")
 	s.flags[retainFlag], s.flags["checkpoint-bytes"] = "0B", "1KiB"
