@@ -93,6 +93,33 @@ func TestStreamSharesAQuotaWithOtherReaders(t *testing.T) {
 	}
 }
 
+// The test charges the quota itself, because the charges of other readers would depend on the scheduler.
+func TestThrottledCursorKeepsItsTurnWithoutCredit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newStreamNode(t, true, 2, Config{})
+		n.limitConsumers(t)
+		open := n.fillForQuota(t, 2)
+		charge := func(seconds int) {
+			n.broker.Auth().Charge(t.Context(), access.ConsumeBytes, seconds*quotaBytesPerSecond)
+		}
+		s := n.open(t, &partitionsRequest{Options: &partitionsOptions{WindowBytes: 1}})
+		s.expect(instantly) // The stream is admitted before there is a debt.
+
+		charge(2) // The burst covers one second.
+		s.send(&partitionsRequest{Open: open}).expect(500 * time.Millisecond)
+		charge(1) // Both reads are now dropped for the quota.
+		first := s.within(4 * time.Second)
+		require.Len(t, first, 1, "the first response uses all credit")
+
+		charge(2)
+		s.send(&partitionsRequest{CreditBytes: first[0].GetUsedBytes()}).expect(500 * time.Millisecond)
+		charge(10) // Only a cursor that has kept its turn can send now.
+		second := s.within(time.Second)
+		require.Len(t, second, 1)
+		require.NotEqual(t, first[0].GetCursorId(), second[0].GetCursorId())
+	})
+}
+
 func (n *streamNode) historyReads() (reads int) {
 	n.History.Set(func() { reads = n.History.Reads })
 	return reads
