@@ -182,8 +182,7 @@ func measureFailover(b *testing.B) {
 	addResult(result{label: "Go client: failover after kill -9 of a leader at 3000 records/s, maximum of 30", value: percentile(seconds, 100), unit: "s", target: atMost(2)})
 }
 
-// measureFailovers repeatedly kills the node that leads the most partitions, under a steady load. For each kill, it
-// returns the longest time in seconds that one of those partitions went without an acknowledgement.
+// measureFailovers repeatedly kills a leader under a steady load, and returns the pause of each kill in seconds.
 func measureFailovers(b *testing.B, c *harness.Cluster, times int) []float64 {
 	b.Helper()
 	c.CreateTopic(topicName, transferPartitions, nil)
@@ -192,16 +191,24 @@ func measureFailovers(b *testing.B, c *harness.Cluster, times int) []float64 {
 	var seconds []float64
 	for b.Loop() {
 		for range times {
-			s.awaitAll(b)
-			n, partitions := busiestLeader(c)
-			s.reset()
-			n.Kill()
-			s.awaitAll(b)
-			seconds = append(seconds, s.worst(partitions).Seconds())
-			n.Start()
-			c.WaitInSync(time.Minute)
+			seconds = append(seconds, s.failOver(b, c).Seconds())
 		}
 	}
 	b.Logf("seconds: %.2f", seconds)
 	return seconds
+}
+
+// failOver kills the node that leads the most partitions, and returns the longest time that one of them went without
+// an acknowledgement. The node is in sync again when it returns.
+func (s *ackGaps) failOver(b *testing.B, c *harness.Cluster) time.Duration {
+	b.Helper()
+	s.awaitAll(b)
+	n, partitions := busiestLeader(c)
+	s.reset()
+	n.Kill()
+	s.awaitAll(b)
+	pause := s.worst(partitions)
+	n.Start()
+	c.WaitInSync(time.Minute)
+	return pause
 }

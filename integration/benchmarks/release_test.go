@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"flag"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,9 +16,9 @@ const latestRelease = "61982bbe"
 
 var baselineBinary = flag.String("baseline", "", "path of a binary that BenchmarkRelease uses instead of the latest release")
 
-// BenchmarkRelease runs commits and the workloads of the Apache Kafka comparison against this version and the latest
-// release, in alternating rounds. The variation from day to day is larger than most regressions, so only a ratio within
-// one run can reveal a regression.
+// BenchmarkRelease runs commits, failovers and the workloads of the Apache Kafka comparison against this version and
+// the latest release, in alternating rounds. The variation from day to day is larger than most regressions, so only a
+// ratio within one run can reveal a regression.
 func BenchmarkRelease(b *testing.B) {
 	type side struct {
 		cluster *harness.Cluster
@@ -63,8 +64,14 @@ func BenchmarkRelease(b *testing.B) {
 	b.Run("everyday", func(b *testing.B) {
 		compareEveryday(b, "baseline: ", startStreamHouse(b, setup{}).warm(b), startStreamHouse(b, setup{binary: baseline}).warm(b))
 	})
+	b.Run("failover", func(b *testing.B) { compareFailoverWithRelease(b, baseline) })
 	b.Run("fixed-rates", func(b *testing.B) { compareFixedRatesWithRelease(b, baseline) })
 	b.Run("single-records", func(b *testing.B) { compareSingleRecords(b, baseline) })
+	b.Run("sustained", func(b *testing.B) {
+		ours, theirs := startStreamHouse(b, setup{s3: true}).warm(b), startStreamHouse(b, setup{s3: true, binary: baseline}).warm(b)
+		our, their := compareWrites(b, "baseline: "+s3Workload, nil, standardWorkload(), ours, theirs)
+		addRatio(b, "baseline: "+s3Workload+cpuSuffix, "s/GB", nil, our.of(nodeCPU), their.of(nodeCPU))
+	})
 	b.Run("produce", func(b *testing.B) {
 		ours, theirs, byKafka, byGRPC := pair(b, nil)
 		warmUp(b, byKafka.ours, fullOrShort(10*time.Second, 0))
@@ -88,6 +95,27 @@ func BenchmarkRelease(b *testing.B) {
 		byKafka.compareEndToEnd(b, ours.kafka, theirs.kafka, 1000, 50)
 		b.Run("grpc", func(b *testing.B) { byGRPC.compareThroughput(b, options{window: 5000, recordBytes: 1 << 10}, nil) })
 	})
+}
+
+// compareFailoverWithRelease compares the pauses of a producer after kill -9 of a leader. Election timeouts are random,
+// so a small difference shows only in many kills.
+func compareFailoverWithRelease(b *testing.B, baseline string) {
+	b.Helper()
+	side := func(binary string) func() float64 {
+		c, _ := startWithBinary(b, binary, nil)
+		cl := c.Client(client.Config{})
+		return func() float64 {
+			var s ackGaps
+			defer s.write(b, cl)() // The other side must not share the cores with this load.
+			return s.failOver(b, c).Seconds()
+		}
+	}
+	const label = "baseline: failover after kill -9 of a leader at 3000 records/s, "
+	seconds := interleave(b, 60, side(""), side(baseline))
+	ours, theirs := seconds[0], seconds[1]
+	logPairedRatio(b, ours, theirs)
+	addRatio(b, label+"median", "s", nil, ours, theirs)
+	addRatio(b, label+"maximum", "s", nil, []float64{slices.Max(ours)}, []float64{slices.Max(theirs)})
 }
 
 // compareSingleRecords compares the CPU time of the nodes for each record, with one record in each request.
