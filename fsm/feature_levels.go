@@ -14,7 +14,7 @@ func init() {
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 19
+const FeatureLevel = 20
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -96,6 +96,10 @@ const FeatureLevelUndelete = 19
 
 // FeatureLevelMixedGroups is the first level at which a consumer group can change its protocol while it has members.
 const FeatureLevelMixedGroups = 19
+
+// FeatureLevelSafeDefaults is the first level at which the state machines lose no record, job or restriction of access
+// under the default settings. docs/reference/compatibility.md lists what changes at this level.
+const FeatureLevelSafeDefaults = 20
 
 // LevelTooLow returns the rejection of a request that needs a higher feature level than the cluster has. The subject is
 // a singular noun, such as "a queue".
