@@ -30,7 +30,7 @@ SERVER_TEST := $(TEST) -count=1
 # Runs a step and prints its duration.
 TIMED := $(CURDIR)/tools/timed.sh
 # The releases that this version stays compatible with (docs/reference/compatibility.md), and their binaries.
-RELEASES := ea003af 2072b31 25736e3d cf2cc1a4 61982bbe
+RELEASES := ea003af 2072b31 25736e3d cf2cc1a4 61982bbe ae9a33c1
 RELEASED := $(RELEASES:%=$(BIN)/released/%/streamhouse)
 # Separate Go modules, which keep the dependencies of tests and tools out of the product's go.mod.
 SUBMODULES := integration grafana tools/image

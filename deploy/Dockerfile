@@ -16,7 +16,7 @@ RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache
 RUN mkdir -p /out/data
 
 FROM scratch
-ARG VERSION=v0.6.0-dev REVISION=unknown
+ARG VERSION=v0.7.0-dev REVISION=unknown
 LABEL org.opencontainers.image.version="$VERSION" org.opencontainers.image.revision="$REVISION"
 LABEL org.opencontainers.image.source="https://github.com/streamhouse/streamhouse" org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt

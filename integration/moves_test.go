@@ -279,9 +279,7 @@ func testClientsFollowMoves(t *testing.T, c *harness.Cluster, addrs []string) {
 	}
 	l := newMovingLoad(t, movingInterval)
 	l.startGoClients(c.Client(client.Config{}))
-	for i, r := range releases {
-		l.startReleasedClients(r, c.Nodes[i%len(c.Nodes)].GRPCAddr)
-	}
+	l.startReleasedClients(latestRelease, c.Nodes[0].GRPCAddr)
 	l.startKafkaClients(addrs)
 
 	admin, metadata := client.NewAdmin(c.Client(client.Config{})), newKafkaClient(t, addrs, kgo.DialTLSConfig(nil))

@@ -13,7 +13,7 @@ import (
 )
 
 // publicPackages lists the packages that applications import.
-var publicPackages = []string{"client", "client/clienttest", "api/streamhouse/v1"}
+var publicPackages = []string{"client", "client/clienttest", "streamhousetest", "api/streamhouse/v1"}
 
 // addedGRPCMethod matches the addition of a method to a generated gRPC client or server interface. That is not a
 // breaking change, because applications are not meant to implement these interfaces from scratch.
@@ -38,39 +38,29 @@ func publicAPI(t *testing.T, root string) map[string]*types.Package {
 	return api
 }
 
-// An application that was written for a release still compiles with this version. The test runs alone, because the
+// An application that was written for the latest release still compiles. The test runs alone, because the
 // compiler would starve the clusters of other tests.
 func TestReleasedAPIRemains(t *testing.T) {
 	root, err := harness.Root()
 	require.NoError(t, err)
-	current := publicAPI(t, root)
-	for _, r := range releases {
-		t.Run(r.commit, func(t *testing.T) {
-			before := publicAPI(t, r.source(t))
-			for path, now := range current {
-				for _, change := range apidiff.Changes(before[path], now).Changes {
-					if !change.Compatible && !addedGRPCMethod.MatchString(change.Message) {
-						t.Errorf("%s: %s", path, change.Message)
-					}
-				}
+	before := publicAPI(t, latestRelease.source(t))
+	for path, now := range publicAPI(t, root) {
+		for _, change := range apidiff.Changes(before[path], now).Changes {
+			if !change.Compatible && !addedGRPCMethod.MatchString(change.Message) {
+				t.Errorf("%s: %s", path, change.Message)
 			}
-		})
+		}
 	}
 }
 
-// Every metric that a release documents is still documented, with the same type and labels. TestMetricsAreDocumented
-// checks that the documentation matches the binary.
+// Every metric that the latest release documents is still documented, with the same type and labels.
+// TestMetricsAreDocumented checks that the documentation matches the binary.
 func TestReleasedMetricsRemain(t *testing.T) {
 	root, err := harness.Root()
 	require.NoError(t, err)
-	now := readMetricDocs(t, root)
-	for _, r := range releases {
-		t.Run(r.commit, func(t *testing.T) {
-			before := readMetricDocs(t, r.source(t))
-			require.Greater(t, len(before), 20)
-			for name, want := range before {
-				require.Equal(t, want, now[name], name)
-			}
-		})
+	before, now := readMetricDocs(t, latestRelease.source(t)), readMetricDocs(t, root)
+	require.Greater(t, len(before), 20)
+	for name, want := range before {
+		require.Equal(t, want, now[name], name)
 	}
 }

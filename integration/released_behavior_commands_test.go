@@ -4,18 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/streamhouse/streamhouse/fsm"
 )
 
-// commandScripts holds the commands of each feature level, one per line and in order. The text after "<" is the input, in
+// commandScript holds commands, one per line and in order. The text after "<" is the input, in
 // which "|" ends a line. A line with a list in braces runs once for each element, and counts only if it succeeds. The
 // other lines must keep their exit codes, even if they fail.
-var commandScripts = []struct {
-	level  uint32
-	script string
-}{
-	{fsm.FeatureLevelReplace, `
+const commandScript = `
 topic create events --partitions 2 --config retention.ms=-1
 topic create events
 topic create a/b
@@ -37,8 +31,7 @@ consume events --partition 0 --group billing --max 1
 group describe billing
 group delete billing
 topic describe events
-topic delete missing`},
-	{fsm.FeatureLevelAccess, `
+topic delete missing
 topic alter events --config retention.ms={7d;1.5h}
 produce events --partition 2 --input whole -H a=1 -H a= < two|lines
 produce copy --create 1 --input json < {"key":"k","value":"v","timestamp_ms":5}|{"key":"gone"}|{"value_base64":"/wE="}
@@ -50,8 +43,7 @@ acl add --user alice --operation {read;READ} --topic events*
 acl add --user alice --operation write --deny --host 127.0.0.1 --topic events
 acl list
 quota set --user alice --produce-bytes {1000;1.5MB} --requests 0.5
-quota list`},
-	{fsm.FeatureLevelMoves, `
+quota list
 produce conditional --create 1 --partition 0 --expected-offset 0 --idempotency-key k < once
 produce conditional --partition 0 --expected-offset 0 --idempotency-key k < once
 schema register :.cli:s - --type avro < "int"
@@ -65,33 +57,26 @@ produce bytes --create 1 --value-subject bytes-value < "abcd"
 produce union --create 1 --value-subject union-value < {"n":1.0}
 consume bytes
 consume union
-txn describe missing`},
-	{fsm.FeatureLevelQueues, `
+txn describe missing
 queue create work --topic conditional --max-deliveries 3
 queue alter work --lock {1s;1h}
 queue receive work --release
 queue receive work --accept
 queue describe work
-mirror status missing`},
-}
+mirror status missing`
 
 // observeCommands runs a version's commands against its own node. The meaning of a command is its exit code and its JSON.
 func observeCommands(t *testing.T, v *version) behavior {
 	t.Helper()
 	b := make(behavior)
-	for _, s := range commandScripts {
-		if s.level > v.featureLevel {
-			break
-		}
-		for i, line := range strings.Split(strings.TrimSpace(s.script), "\n") {
-			variants := expandList(line)
-			for _, variant := range variants {
-				command, stdin, _ := strings.Cut(variant, " < ")
-				args := append(strings.Fields(command), "-o", "json", "--addr", v.node.GRPCAddr)
-				stdout, code := runProgram(t, strings.ReplaceAll(stdin, "|", "\n")+"\n", v.program, args...)
-				if code == 0 || len(variants) == 1 {
-					b[fmt.Sprintf("%d.%02d %s", s.level, i, variant)] = map[string]any{"exit code": code, "output": jsonValues(stdout)}
-				}
+	for i, line := range strings.Split(strings.TrimSpace(commandScript), "\n") {
+		variants := expandList(line)
+		for _, variant := range variants {
+			command, stdin, _ := strings.Cut(variant, " < ")
+			args := append(strings.Fields(command), "-o", "json", "--addr", v.node.GRPCAddr)
+			stdout, code := runProgram(t, strings.ReplaceAll(stdin, "|", "\n")+"\n", v.program, args...)
+			if code == 0 || len(variants) == 1 {
+				b[fmt.Sprintf("%02d %s", i, variant)] = map[string]any{"exit code": code, "output": jsonValues(stdout)}
 			}
 		}
 	}

@@ -39,16 +39,16 @@ type configInputs struct {
 	values map[string][]string
 }
 
-func findTopicConfigs(t *testing.T, all versions) configInputs {
+func findTopicConfigs(t *testing.T, released *version) configInputs {
 	t.Helper()
-	in := findConfigs(t, all.with(release.servesKafka), kmsg.ConfigResourceTypeTopic, "fsm/config_table.go")
+	in := findConfigs(t, released, kmsg.ConfigResourceTypeTopic, "fsm/config_table.go")
 	require.Contains(t, in.values["schema.validation"], "payload")
 	return in
 }
 
-func findGroupConfigs(t *testing.T, all versions) configInputs {
+func findGroupConfigs(t *testing.T, released *version) configInputs {
 	t.Helper()
-	in := findConfigs(t, all.with(release.hasMoves), kmsg.ConfigResourceTypeGroupConfig, "fsm/groupconfig/table.go")
+	in := findConfigs(t, released, kmsg.ConfigResourceTypeGroupConfig, "fsm/groupconfig/table.go")
 	require.Contains(t, in.values["share.ordering"], "KEY")
 	require.Contains(t, in.values["share.record.lock.duration.ms"], "3600001")
 	return in
@@ -59,32 +59,30 @@ var (
 	suggestedWord = regexp.MustCompile(`-?\d+|[A-Za-z][\w.]*\w`)
 )
 
-// findConfigs takes the keys from what the releases describe. They hide some keys that are not set, so it also reads
-// their table, in the source file of the given name. Each key gets its own values from its default, and from the
-// limits and the choices that a release names when it rejects a value.
-func findConfigs(t *testing.T, released []*version, kind kmsg.ConfigResourceType, table string) configInputs {
+// findConfigs takes the keys from what the release describes. It hides some keys that are not set, so findConfigs also
+// reads its table, in the source file of the given name. Each key gets its own values from its default, and from the
+// limits and the choices that the release names when it rejects a value.
+func findConfigs(t *testing.T, released *version, kind kmsg.ConfigResourceType, table string) configInputs {
 	t.Helper()
 	in := configInputs{kind: kind, values: make(map[string][]string)}
-	for _, v := range released {
-		cl := v.connect(t)
-		defaults := describeConfigs(t, cl, kind, untouched)[untouched]
-		if source, err := os.ReadFile(filepath.Join(v.root, table)); err == nil { // The first releases have no such file.
-			for _, match := range declaredKey.FindAllSubmatch(source, -1) {
-				if _, described := defaults[string(match[1])]; !described {
-					defaults[string(match[1])] = ""
-				}
-			}
+	cl := released.connect(t)
+	defaults := describeConfigs(t, cl, kind, untouched)[untouched]
+	source, err := os.ReadFile(filepath.Join(released.root, table))
+	require.NoError(t, err)
+	for _, match := range declaredKey.FindAllSubmatch(source, -1) {
+		if _, described := defaults[string(match[1])]; !described {
+			defaults[string(match[1])] = ""
 		}
-		for key, value := range defaults {
-			words := []string{fmt.Sprint(value)}
-			result := alterConfigs(t, cl, kind, true, configChange{untouched, key, new("?")})[0]
-			if result.ErrorMessage != nil {
-				_, expectation, _ := strings.Cut(*result.ErrorMessage, `"?"`)
-				words = append(words, suggestedWord.FindAllString(expectation, -1)...)
-			}
-			for _, word := range words {
-				in.values[key] = append(in.values[key], variantsOf(word)...)
-			}
+	}
+	for key, value := range defaults {
+		words := []string{fmt.Sprint(value)}
+		result := alterConfigs(t, cl, kind, true, configChange{untouched, key, new("?")})[0]
+		if result.ErrorMessage != nil {
+			_, expectation, _ := strings.Cut(*result.ErrorMessage, `"?"`)
+			words = append(words, suggestedWord.FindAllString(expectation, -1)...)
+		}
+		for _, word := range words {
+			in.values[key] = append(in.values[key], variantsOf(word)...)
 		}
 	}
 	for key, values := range in.values {
@@ -162,7 +160,7 @@ func (in configInputs) observeGRPC(t *testing.T, v *version) behavior {
 			return nil
 		})
 	}
-	require.NoError(t, group.Wait(), v.commit)
+	require.NoError(t, group.Wait(), v.name)
 	return b
 }
 

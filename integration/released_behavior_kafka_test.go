@@ -103,7 +103,7 @@ func (v *version) produceWithRetries(ctx context.Context, broker kmsg.Requestor,
 	backoff := time.NewTicker(250 * time.Millisecond)
 	defer backoff.Stop()
 	attempts := 3
-	if v.commit == currentVersion {
+	if v.name == currentVersion {
 		attempts = 80
 	}
 	for {

@@ -60,13 +60,8 @@ func observeRecords(t *testing.T, v *version) comparison {
 		}
 	}
 	write()
-	encoding := "prefixed"
-	if v.hasQueues() {
-		encoding = "bare"
-	}
-	byDefault := v.decodeSamples(t, v.program, "", len(inputs))
-	want := map[string][]decodedSample{"": byDefault, encoding: byDefault}
-	if v.selectsAvroEncoding() { // Such a release reports an ambiguity only if no encoding is selected.
+	want := make(map[string][]decodedSample)
+	for _, encoding := range []string{"", "bare"} {
 		want[encoding] = v.decodeSamples(t, v.program, encoding, len(inputs))
 	}
 	v.node.Stop()
@@ -76,13 +71,10 @@ func observeRecords(t *testing.T, v *version) comparison {
 	write()
 
 	c := comparison{make(behavior), make(behavior)}
-	for how, selected := range map[string]string{"by default": "", "in its own encoding": encoding} {
-		for i, got := range v.decodeSamples(t, harness.Binary(t), selected, 2*len(inputs)) {
-			input := fmt.Sprintf("%s, copy %d, %s", inputs[i%len(inputs)], 1+i/len(inputs), how)
-			if decoded, _ := got.http["value_decoded"].(map[string]any); selected == "" && got.command["value_ambiguity"] != nil && decoded["ambiguity"] != nil {
-				input += ", reported as ambiguous"
-			}
-			c.before[input], c.now[input] = want[selected][i%len(inputs)].meaning(), got.meaning()
+	for encoding, samples := range want {
+		for i, got := range v.decodeSamples(t, harness.Binary(t), encoding, 2*len(inputs)) {
+			input := fmt.Sprintf("%s, copy %d, encoding %q", inputs[i%len(inputs)], 1+i/len(inputs), encoding)
+			c.before[input], c.now[input] = samples[i%len(inputs)].meaning(), got.meaning()
 		}
 	}
 	return c
@@ -93,7 +85,7 @@ const samplesTopic = "samples"
 // decodedSample is a record as the consume command and the HTTP API show it.
 type decodedSample struct{ command, http map[string]any }
 
-// meaning omits what differs between two copies of a record. It keeps the stored bytes, in which releases can disagree.
+// meaning omits what differs between two copies of a record. It keeps the stored bytes.
 func (s decodedSample) meaning() any {
 	for _, fields := range []map[string]any{s.command, s.http} {
 		delete(fields, "offset")

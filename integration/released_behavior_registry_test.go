@@ -30,7 +30,7 @@ func (v *version) request(t *testing.T, line string) (int, []byte) {
 	require.NoError(t, err)
 	text, err := io.ReadAll(res.Body)
 	require.NoError(t, errors.Join(err, res.Body.Close()))
-	require.Less(t, res.StatusCode, http.StatusInternalServerError, "%s: %s: %s", v.commit, line, text)
+	require.Less(t, res.StatusCode, http.StatusInternalServerError, "%s: %s: %s", v.name, line, text)
 	return res.StatusCode, text
 }
 

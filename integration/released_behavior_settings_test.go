@@ -1,7 +1,6 @@
 package integration_test
 
 import (
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -76,10 +75,6 @@ func (v *version) acceptsSettings(t *testing.T, flags map[string]string) bool {
 	for name, value := range flags {
 		args = append(args, "--"+name+"="+value)
 	}
-	last, valid := "--check", 0
-	if !v.servesKafka() { // The first release lacks --check. It fails at its data directory right after it has read its settings.
-		last, valid = "--data-dir="+os.DevNull, 1
-	}
-	_, code := runProgram(t, "", v.program, append(args, last)...)
-	return code == valid
+	_, code := runProgram(t, "", v.program, append(args, "--check")...)
+	return code == 0
 }

@@ -31,10 +31,7 @@ func TestReleasedClientsReadCompactedTopics(t *testing.T) {
 	admin := client.NewAdmin(c.Client(client.Config{}))
 	all, fromGaps := topic.Records(make([]int64, len(topic.Starts))), topic.Records(topic.Starts)
 
-	programs := map[string]string{"current": harness.Binary(t)}
-	for _, r := range releases {
-		programs[r.commit] = r.binary(t)
-	}
+	programs := map[string]string{"current": harness.Binary(t), latestRelease.commit: latestRelease.binary(t)}
 	for name, program := range programs {
 		t.Run(name, func(t *testing.T) {
 			consume := func(args ...string) []gaps.Record {

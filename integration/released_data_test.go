@@ -139,6 +139,9 @@ func openReleasedData(t *testing.T, r release, archive []byte, fresh bool) {
 			c.requireQueueContinues(t, s)
 			c.requireMirrorContinues(t, s, client.MirrorMirroring)
 		}
+		if r.hasTrash() && fresh { // The trash of a checked-in archive has expired.
+			c.requireTrashRestores(t, s)
+		}
 	}
 }
 

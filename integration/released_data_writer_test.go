@@ -100,13 +100,20 @@ func writeReleasedData(t *testing.T, r release, raftAddr, sourceAddr string) []b
 	c := newDataCluster(t, r)
 	c.node.Binary, c.node.RaftAddr = r.binary(t), raftAddr
 	c.node.SetFlag("checkpoint-bytes", "1KiB")
+	if r.hasTrash() {
+		c.setSealing(true)
+	}
 	c.startSource(t, sourceAddr)
 	c.start(t)
 	data := releasedData{
 		Sets: []dataSet{c.writeDataSet(t, r, "snapshot")}, SourceAddr: sourceAddr, Output: make(map[string][]any), LocalOutput: make(map[string][]any),
 	}
+	if r.hasTrash() {
+		c.waitSealed(t)
+	}
 	c.waitShardSnapshots(t)
 	c.node.Stop()
+	c.setSealing(false)
 
 	c.node.SetFlag("checkpoint-bytes", "")
 	c.start(t)
@@ -134,6 +141,9 @@ func writeReleasedData(t *testing.T, r release, raftAddr, sourceAddr string) []b
 		}
 		for _, schema := range s.Schemas {
 			commands = append(commands, fmt.Sprintf("schema get %s --version %d", schema.Subject, schema.Stored.Version), "schema config "+schema.Subject)
+		}
+		if r.hasTrash() {
+			commands = append(commands, "topic describe "+s.Name+"-history", "consume "+s.Name+"-history")
 		}
 		if r.hasQueues() {
 			commands = append(commands, "queue describe "+s.Name+"-queue", "consume "+s.Name+"-dead", "consume "+s.Name+"-mirrored")
@@ -221,6 +231,9 @@ func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet
 	if r.hasCordons() {
 		require.NoError(t, admin.CordonNode(callContext(t), c.node.ID)) // The only node leads nevertheless.
 		excludeFromMirror(t, admin, &s)
+	}
+	if r.hasTrash() {
+		c.writeHistoryAndTrash(t, admin, name)
 	}
 	s.LeaderEpochs = leaderEpochs(t, user, name)
 	return s

@@ -12,21 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every operation, parameter, field and enum value of a release's OpenAPI document still exists with the same type, and
-// no request needs more than it did. TestOpenAPI checks that the document matches the binary.
+// Every operation, parameter, field and enum value of the latest release's OpenAPI document still exists with the same
+// type, and no request needs more than it did. TestOpenAPI checks that the document matches the binary.
 func TestReleasedHTTPRoutesRemain(t *testing.T) {
-	now := readOpenAPI(t, "..")
-	for _, r := range releasesWith(release.hasMoves) {
-		before := readOpenAPI(t, r.source(t))
-		require.Greater(t, len(before.offers), 1000)
-		require.NotEmpty(t, before.demands)
-		for fact := range before.offers {
-			assert.True(t, now.offers[fact], "%s had %s", r.commit, fact)
-		}
-		for fact, parent := range now.demands {
-			_, demanded := before.demands[fact]
-			assert.True(t, demanded || !before.offers[parent], "%s did not require %s", r.commit, fact)
-		}
+	before, now := readOpenAPI(t, latestRelease.source(t)), readOpenAPI(t, "..")
+	require.Greater(t, len(before.offers), 1000)
+	require.NotEmpty(t, before.demands)
+	for fact := range before.offers {
+		assert.True(t, now.offers[fact], "the release had %s", fact)
+	}
+	for fact, parent := range now.demands {
+		_, demanded := before.demands[fact]
+		assert.True(t, demanded || !before.offers[parent], "the release did not require %s", fact)
 	}
 }
 

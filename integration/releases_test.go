@@ -29,7 +29,11 @@ var releases = []release{
 	{number: "0.3.0", commit: "25736e3d", featureLevel: 12},
 	{number: "0.4.0", commit: "cf2cc1a4", featureLevel: 15},
 	{number: "0.5.0", commit: "61982bbe", featureLevel: 18},
+	{number: "0.6.0", commit: "ae9a33c1", featureLevel: 19},
 }
+
+// latestRelease is the release whose programs keep working. Earlier releases have promised only their data.
+var latestRelease = releases[len(releases)-1]
 
 // servesKafka reports whether the release has Kafka listeners, TLS, users and ACLs.
 func (r release) servesKafka() bool { return r.featureLevel >= fsm.FeatureLevelAccess }
@@ -43,8 +47,8 @@ func (r release) hasQueues() bool { return r.featureLevel >= fsm.FeatureLevelQue
 // hasCordons reports whether the release has cordons, and mirrors that can be altered.
 func (r release) hasCordons() bool { return r.featureLevel >= fsm.FeatureLevelMirrorChanges }
 
-// selectsAvroEncoding reports whether the release has --avro-bytes.
-func (r release) selectsAvroEncoding() bool { return r.featureLevel >= fsm.FeatureLevelFloors }
+// hasTrash reports whether the release has the trash, protected topics and sealed history.
+func (r release) hasTrash() bool { return r.featureLevel >= fsm.FeatureLevelUndelete }
 
 func releasesWith(feature func(release) bool) []release {
 	return slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !feature(r) })
@@ -103,11 +107,11 @@ func TestReleasesAreListedEverywhere(t *testing.T) {
 		requireIn("docs/reference/compatibility.md", "| %s | `%s` | %d |", r.number, r.commit, r.featureLevel)
 		requireIn("docs/operating/upgrades.md", "\n### From %s\n", r.number)
 		requireIn("CHANGELOG.md", "\n## %s\n", r.number)
-		require.DirExists(t, filepath.Join("../cmd/streamhouse/testdata/released", r.commit))
 	}
-	require.DirExists(t, filepath.Join("../internal/archtest/testdata/released", commits[len(commits)-1]))
+	require.DirExists(t, filepath.Join("../cmd/streamhouse/testdata/released", latestRelease.commit))
+	require.DirExists(t, filepath.Join("../internal/archtest/testdata/released", latestRelease.commit))
 	requireIn("Makefile", "RELEASES := %s\n", strings.Join(commits, " "))
-	requireIn("integration/benchmarks/release_test.go", "const latestRelease = %q", commits[len(commits)-1])
+	requireIn("integration/benchmarks/release_test.go", "const latestRelease = %q", latestRelease.commit)
 
 	requireIn("CHANGELOG.md", "\n## %s (unreleased)\n", next)
 	requireIn("docs/reference/compatibility.md", "The next release is %s,", next)

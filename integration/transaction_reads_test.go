@@ -66,10 +66,7 @@ func TestCommittedReadsFromEveryNodeAndRelease(t *testing.T) {
 	begin(second, "open")
 
 	admin := client.NewAdmin(c.Client(client.Config{}))
-	programs := map[string]string{"current": harness.Binary(t)}
-	for _, r := range releases {
-		programs[r.commit] = r.binary(t)
-	}
+	programs := map[string]string{"current": harness.Binary(t), latestRelease.commit: latestRelease.binary(t)}
 	consume := func(program string, args ...string) (values []string) {
 		for _, r := range runConsume(t, program, append(args, topic, "--addr", c.Nodes[0].GRPCAddr)...) {
 			values = append(values, r.Value)

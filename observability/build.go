@@ -9,7 +9,7 @@ import (
 )
 
 // nextRelease is the release that an untagged build precedes. tools/version.sh reads this line.
-const nextRelease = "v0.6.0"
+const nextRelease = "v0.7.0"
 
 // BuildInfo describes this binary.
 type BuildInfo struct {

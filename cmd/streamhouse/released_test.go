@@ -17,26 +17,25 @@ import (
 	"github.com/streamhouse/streamhouse/internal/units"
 )
 
-// releasedDir contains one directory per release, named after the release's commit. Each directory records the
-// commands, flags and JSON output of its release, and never changes.
+// releasedDir contains one directory, which is named after the commit of the latest release. It records the commands,
+// flags and JSON output of that release.
 const releasedDir = "testdata/released"
 
 var addRelease = flag.String("add-release", "", "record the commands and JSON output of this checkout as those of the release with this commit")
 
-// forEachRelease runs a subtest with the directory of each release.
-func forEachRelease(t *testing.T, test func(t *testing.T, dir string)) {
+// latestRelease returns the directory of the latest release.
+func latestRelease(t *testing.T) string {
 	t.Helper()
 	releases, err := os.ReadDir(releasedDir)
 	require.NoError(t, err)
-	require.NotEmpty(t, releases)
-	for _, release := range releases {
-		t.Run(release.Name(), func(t *testing.T) { test(t, filepath.Join(releasedDir, release.Name())) })
-	}
+	require.Len(t, releases, 1)
+	return filepath.Join(releasedDir, releases[0].Name())
 }
 
-// recordRelease creates the directory of a new release from this checkout.
+// recordRelease replaces the directory of the latest release with that of a new one, from this checkout.
 func recordRelease(t *testing.T, dir string) {
 	t.Helper()
+	require.NoError(t, os.RemoveAll(latestRelease(t)))
 	require.NoError(t, os.Mkdir(dir, 0o750))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "commands.txt"), []byte(strings.Join(commandLines(), "\n")+"\n"), 0o600))
 	files, err := filepath.Glob("testdata/*.json")
@@ -79,41 +78,35 @@ func normalizeDuration(line string) string {
 	return name + separator + d.String()
 }
 
-// Scripts written for a release must keep working: every command and flag still exists and has the same default.
+// Scripts written for the latest release must keep working: every command and flag exists and has the same default.
 func TestReleasedCommandsRemain(t *testing.T) {
 	if *addRelease != "" {
 		recordRelease(t, filepath.Join(releasedDir, *addRelease))
 	}
 	current := mapStrings(commandLines(), normalizeDuration)
-	forEachRelease(t, func(t *testing.T, dir string) {
-		t.Helper()
-		released, err := os.ReadFile(filepath.Join(dir, "commands.txt"))
-		require.NoError(t, err)
-		lines := strings.Split(strings.TrimSpace(string(released)), "\n")
-		require.Greater(t, len(lines), 100)
-		for _, line := range lines {
-			if !slices.Contains(current, normalizeDuration(line)) {
-				t.Errorf("the release had this command or flag, and it is missing or has changed:\n%s", line)
-			}
+	released, err := os.ReadFile(filepath.Join(latestRelease(t), "commands.txt"))
+	require.NoError(t, err)
+	lines := strings.Split(strings.TrimSpace(string(released)), "\n")
+	require.Greater(t, len(lines), 100)
+	for _, line := range lines {
+		if !slices.Contains(current, normalizeDuration(line)) {
+			t.Errorf("the release had this command or flag, and it is missing or has changed:\n%s", line)
 		}
-	})
+	}
 }
 
-// Every field in a release's -o json output still exists and has the same type.
+// Every field in the -o json output of the latest release still exists and has the same type.
 func TestReleasedJSONRemains(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, dir string) {
-		t.Helper()
-		files, err := filepath.Glob(filepath.Join(dir, "*.json"))
-		require.NoError(t, err)
-		require.NotEmpty(t, files)
-		for _, file := range files {
-			current := decodeAll(t, filepath.Join("testdata", filepath.Base(file)))
-			for i, released := range decodeAll(t, file) {
-				require.Less(t, i, len(current), file)
-				require.Empty(t, missingFields("", released, current[i]), file)
-			}
+	files, err := filepath.Glob(filepath.Join(latestRelease(t), "*.json"))
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, file := range files {
+		current := decodeAll(t, filepath.Join("testdata", filepath.Base(file)))
+		for i, released := range decodeAll(t, file) {
+			require.Less(t, i, len(current), file)
+			require.Empty(t, missingFields("", released, current[i]), file)
 		}
-	})
+	}
 }
 
 // decodeAll returns the JSON values of a file.

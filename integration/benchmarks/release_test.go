@@ -12,7 +12,7 @@ import (
 )
 
 // latestRelease is the commit of the release that BenchmarkRelease uses as its baseline.
-const latestRelease = "61982bbe"
+const latestRelease = "ae9a33c1"
 
 var baselineBinary = flag.String("baseline", "", "path of a binary that BenchmarkRelease uses instead of the latest release")
 

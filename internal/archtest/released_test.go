@@ -15,7 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// releasedDir has a directory for each release from 0.5.0, which is named after the release's commit.
+// releasedDir has one directory, which is named after the commit of the latest release.
 const releasedDir = "testdata/released"
 
 var addRelease = flag.String("add-release", "", "record this checkout's log fields and chart values as the release with this commit")
