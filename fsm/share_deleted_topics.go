@@ -61,6 +61,17 @@ func (v *View) SuspendedShareGroups(t *Topic) iter.Seq[*ShareGroup] {
 	}
 }
 
+// ResumedStart is like Start, but also covers a partition that the group consumes again once its topic is restored.
+func (g *ShareGroup) ResumedStart(p *Partition) (start ShareStart, ok bool) {
+	if _, suspended := g.trashed.Get(string(p.topic)); !suspended {
+		return g.Start(p)
+	}
+	if start, _ = g.starts.Get(p.ID); start.Retains {
+		start.RetainFrom = start.Offset // as in inheritShare
+	}
+	return start, true
+}
+
 // suspendedGeneration returns the generation in which the group had added a trashed topic, or 0 if it did not consume
 // it.
 func (g *ShareGroup) suspendedGeneration(t *Topic) uint64 {

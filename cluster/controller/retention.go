@@ -38,13 +38,7 @@ func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs i
 			if !ok {
 				continue
 			}
-			start := firstRetainedOffset(p, c, uploads, sealed, nowMs)
-			if first, ok := waiting[id]; ok && first < start {
-				longer := c
-				longer.RetentionMs = c.WaitingRetentionMs()
-				start = max(segmentStart(p, first, sealed), firstRetainedOffset(p, longer, uploads, sealed, nowMs))
-			}
-			if start > p.LogStart {
+			if start := retentionStart(p, c, waiting, uploads, sealed, nowMs); start > p.LogStart {
 				trims = append(trims, &metav1.TrimPartition{PartitionId: id, LogStartOffset: start, TimeMs: nowMs})
 			}
 		}
@@ -53,6 +47,19 @@ func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs i
 	order := func(t *metav1.TrimPartition) uint64 { return t.GetPartitionId() - lastID - 1 }
 	slices.SortFunc(trims, func(a, b *metav1.TrimPartition) int { return cmp.Compare(order(a), order(b)) })
 	return trims[:min(len(trims), limit)]
+}
+
+// retentionStart returns the offset to which retention trims a partition. waiting is a result of firstWaitingOffsets.
+func retentionStart(
+	p *fsm.Partition, c fsm.EffectiveConfig, waiting map[uint64]int64, uploads *partitionTimes, sealed cuts, nowMs int64,
+) int64 {
+	start := firstRetainedOffset(p, c, uploads, sealed, nowMs)
+	if first, ok := waiting[p.ID]; ok && first < start {
+		longer := c
+		longer.RetentionMs = c.WaitingRetentionMs()
+		start = max(segmentStart(p, first, sealed), firstRetainedOffset(p, longer, uploads, sealed, nowMs))
+	}
+	return start
 }
 
 // firstWaitingOffsets returns the lowest offset that may wait in a queue, for each partition that has one. Until the leader
@@ -64,19 +71,24 @@ func firstWaitingOffsets(view *fsm.View) map[uint64]int64 {
 		for _, t := range view.ShareTopics(g) {
 			for _, id := range t.PartitionIDs {
 				start, _ := view.ShareStart(g.Name, id)
-				first := start.Offset
-				if start.Retains {
-					first = start.RetainFrom
-				} else if !config.Waits() {
-					continue
-				}
-				if other, ok := waiting[id]; !ok || first < other {
-					waiting[id] = first
-				}
+				noteWaiting(waiting, id, start, config.Waits())
 			}
 		}
 	}
 	return waiting
+}
+
+// noteWaiting lowers the first waiting offset of a partition to that of one queue. waits is the result of its config.
+func noteWaiting(waiting map[uint64]int64, id uint64, start fsm.ShareStart, waits bool) {
+	first := start.Offset
+	if start.Retains {
+		first = start.RetainFrom
+	} else if !waits {
+		return
+	}
+	if other, ok := waiting[id]; !ok || first < other {
+		waiting[id] = first
+	}
 }
 
 // segmentStart returns the first offset of the segment that has an offset, because retention trims only whole segments.

@@ -1435,7 +1435,9 @@ type TopicDeletion struct {
 	ExpiresMs int64                  `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	DeletedBy string                 `protobuf:"bytes,3,opt,name=deleted_by,json=deletedBy,proto3" json:"deleted_by,omitempty"`
 	// The size of the topic's segments at the deletion.
-	SegmentBytes  int64 `protobuf:"varint,4,opt,name=segment_bytes,json=segmentBytes,proto3" json:"segment_bytes,omitempty"`
+	SegmentBytes int64 `protobuf:"varint,4,opt,name=segment_bytes,json=segmentBytes,proto3" json:"segment_bytes,omitempty"`
+	// No other topic has lost the name since. It is set only from feature level 20.
+	LastOfName    bool `protobuf:"varint,5,opt,name=last_of_name,json=lastOfName,proto3" json:"last_of_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1496,6 +1498,13 @@ func (x *TopicDeletion) GetSegmentBytes() int64 {
 		return x.SegmentBytes
 	}
 	return 0
+}
+
+func (x *TopicDeletion) GetLastOfName() bool {
+	if x != nil {
+		return x.LastOfName
+	}
+	return false
 }
 
 // PartitionItem is a partition with its first segments. Subsequent items with the same partition ID contain only
@@ -2625,7 +2634,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\x04R\trestoreId\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x91\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x01\n" +
 	"\rTopicDeletion\x12\x1d\n" +
 	"\n" +
 	"deleted_ms\x18\x01 \x01(\x03R\tdeletedMs\x12\x1d\n" +
@@ -2633,7 +2642,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\x12\x1d\n" +
 	"\n" +
 	"deleted_by\x18\x03 \x01(\tR\tdeletedBy\x12#\n" +
-	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\"\xa3\x05\n" +
+	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\x12 \n" +
+	"\flast_of_name\x18\x05 \x01(\bR\n" +
+	"lastOfName\"\xa3\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
