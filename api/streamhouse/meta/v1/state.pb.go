@@ -1437,7 +1437,7 @@ type TopicDeletion struct {
 	// The size of the topic's segments at the deletion.
 	SegmentBytes int64 `protobuf:"varint,4,opt,name=segment_bytes,json=segmentBytes,proto3" json:"segment_bytes,omitempty"`
 	// No other topic has lost the name since. It is set only from feature level 20.
-	LastOfName    bool `protobuf:"varint,5,opt,name=last_of_name,json=lastOfName,proto3" json:"last_of_name,omitempty"`
+	LastOfName    bool `protobuf:"varint,6,opt,name=last_of_name,json=lastOfName,proto3" json:"last_of_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2643,7 +2643,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"deleted_by\x18\x03 \x01(\tR\tdeletedBy\x12#\n" +
 	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\x12 \n" +
-	"\flast_of_name\x18\x05 \x01(\bR\n" +
+	"\flast_of_name\x18\x06 \x01(\bR\n" +
 	"lastOfName\"\xa3\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
