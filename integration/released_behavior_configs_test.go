@@ -138,7 +138,11 @@ func (in configInputs) observeGRPC(t *testing.T, v *version) behavior {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), syncTimeout)
 	defer cancel()
-	v.cluster.CreateTopic("grpc", 1, nil)
+	topics := make(map[string]string)
+	for key := range in.values { // One config can restrict the changes of others, as the protection of a topic does.
+		topics[key] = "grpc." + key
+		v.cluster.CreateTopic(topics[key], 1, nil)
+	}
 	var (
 		mu    sync.Mutex
 		b     = make(behavior)
@@ -147,7 +151,7 @@ func (in configInputs) observeGRPC(t *testing.T, v *version) behavior {
 	for key, values := range in.values { // Concurrent changes share their fsyncs.
 		group.Go(func() error {
 			for _, value := range values {
-				res, err := v.node.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: "grpc", SetConfig: map[string]string{key: value}})
+				res, err := v.node.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: topics[key], SetConfig: map[string]string{key: value}})
 				if err != nil && status.Code(err) != codes.InvalidArgument {
 					return fmt.Errorf("%s: %w", configInput(key, value), err)
 				}

@@ -113,6 +113,7 @@ func requireSameBehavior(t *testing.T, c comparison) {
 var unstableFields = []string{
 	"time", "timestamp_ms", "ts", "created", "updated", "uuid", "registered", "message", "messages", "error", "lag_seconds", "oldest_due_age_seconds",
 	"uploaded_end_offset", "segments", "segment_bytes", "compaction", "seconds", "receipt",
+	"expires", "clients",
 }
 
 // changeIn describes how another version treats an input differently, or returns "". It may add fields to the meaning.
