@@ -195,6 +195,9 @@ func (r *topicRequest) checkNewTopic(t NewTopic) (map[string]string, error) {
 	if err := fsm.ValidateName(t.Name); err != nil {
 		return nil, reason.Invalid("name", "%s", err)
 	}
+	if err := fsm.CheckNotLetterTopic(t.Name); err != nil {
+		return nil, reason.Invalid("name", "%s", err)
+	}
 	if t.Name == "." || t.Name == ".." {
 		return nil, reason.Invalid("name", "%q is not a valid topic name, because tools that store files by topic would treat it as a directory", t.Name)
 	}
@@ -259,6 +262,9 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	if err := r.CheckNotMirrored(ctx, t); err != nil {
 		return nil, err
 	}
+	if err := fsm.CheckNotLetterTopic(t.Name); err != nil {
+		return nil, err
+	}
 	if c.Partitions < 0 || c.Partitions > fsm.MaxPartitions {
 		return nil, reason.Invalid("partitions", "got %d; must be between 0 and %d", c.Partitions, fsm.MaxPartitions)
 	}
@@ -279,7 +285,7 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	}
 	command := fsm.NewCommand(&metav1.AlterTopic{
 		Name: c.Name, Partitions: uint32(c.Partitions), SetConfig: config, UnsetConfig: c.Unset,
-		ConfigChecksum: c.BasedOn, EnableCompaction: c.EnableCompaction,
+		ConfigChecksum: c.BasedOn, EnableCompaction: c.EnableCompaction, TimeMs: r.nowMs(),
 	})
 	if c.EnableCompaction {
 		if err := r.checkEnableCompaction(t, config, c.Unset); err != nil {

@@ -149,6 +149,9 @@ func (b *Broker) planWith(ctx context.Context, w *Write, validator **registry.Va
 	if err := b.auth.Authorize(ctx, access.Write, access.Topic(w.Topic)); err != nil {
 		return nil, err
 	}
+	if err := fsm.CheckNotLetterTopic(w.Topic); err != nil {
+		return nil, err
+	}
 	planned := &plannedWrite{durable: w.Durable, rules: w.Rules, batchEpoch: batchLeaderEpoch(b.meta.View()), validator: *validator}
 	planned.client = auth.ClientRow(ctx)
 	var err error

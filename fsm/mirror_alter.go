@@ -43,7 +43,7 @@ func (m *mutation) alterMirror(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 		switch {
 		case t.Promoting():
 			return wrongMirrorState("topic %s is being promoted; wait for the promotion, or cancel it with a pause", t.Name)
-		case !t.Mirrored(), next.Topics.Match(t.Name):
+		case !t.Mirrored(), m.selects(next, t.Name):
 		case deleted[string(t.UUID[:])]:
 			m.removeTopic(t, c.GetTimeMs())
 		default:

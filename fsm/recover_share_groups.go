@@ -34,7 +34,7 @@ func (rb *rebuild) recoverShareGroups(v *View) {
 				}
 			}
 		}
-		for _, old := range slices.AppendSeq(rb.base.ShareTopics(known), rb.base.trashedShareTopics(known)) {
+		for _, old := range slices.AppendSeq(rb.base.ShareTopics(known), rb.base.TrashedShareTopics(known)) {
 			t, ok := v.StoredTopic(old.UUID)
 			if !ok || !t.Trashed() {
 				continue

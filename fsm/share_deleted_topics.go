@@ -68,8 +68,15 @@ func (g *ShareGroup) suspendedGeneration(t *Topic) uint64 {
 	return generation
 }
 
-// trashedShareTopics iterates over the topics of a group's suspended subscriptions.
-func (v *View) trashedShareTopics(g *ShareGroup) iter.Seq[*Topic] {
+// SuspendedStart is like Start for a partition of a trashed topic.
+func (g *ShareGroup) SuspendedStart(p *Partition) (start ShareStart, ok bool) {
+	start, _ = g.starts.Get(p.ID)
+	_, ok = g.trashed.Get(string(p.topic))
+	return start, ok
+}
+
+// TrashedShareTopics iterates over the topics of a group's suspended subscriptions.
+func (v *View) TrashedShareTopics(g *ShareGroup) iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
 		for uuid := range g.trashed.All() {
 			if t, ok := v.topicsByUUID.Get(uuid); ok && !yield(t) {

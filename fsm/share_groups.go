@@ -24,6 +24,9 @@ const (
 	maxDeletedShareTopics = 20
 )
 
+// RedriveSuffix ends the name of the share group through which the redrives of a queue consume its dead letters.
+const RedriveSuffix = ".redrive"
+
 // ShareGroup holds the topics of a queue and where it starts in their partitions. The state of individual records is in
 // the shards of those partitions. It is immutable once it is in a View.
 type ShareGroup struct {
@@ -179,7 +182,7 @@ func (m *mutation) changeShareGroup(c *metav1.ChangeShareGroup) *Rejection {
 	}
 	g.changeID = c.GetId()
 	g.forgetDeletedTopics(c.GetForgetTopics()...)
-	for t := range m.trashedShareTopics(g) {
+	for t := range m.TrashedShareTopics(g) {
 		if slices.Contains(c.GetForgetTopics(), t.Name) {
 			g.removeTopic(t)
 		}

@@ -26,6 +26,8 @@ type Deletion struct {
 
 	// segmentBytes is the size of the topic in the bucket at its deletion. It determines the order of evictions.
 	segmentBytes int64
+	// letters is the UUID of the automatic dead-letter topic that was deleted with the topic, or empty.
+	letters string
 }
 
 // WindowMs returns the length of the undelete window.
@@ -35,14 +37,19 @@ func (d *Deletion) proto() *metav1.TopicDeletion {
 	if d == nil {
 		return nil
 	}
-	return &metav1.TopicDeletion{DeletedMs: d.DeletedMs, ExpiresMs: d.ExpiresMs, DeletedBy: d.DeletedBy, SegmentBytes: d.segmentBytes}
+	return &metav1.TopicDeletion{
+		DeletedMs: d.DeletedMs, ExpiresMs: d.ExpiresMs, DeletedBy: d.DeletedBy, SegmentBytes: d.segmentBytes, LettersUuid: []byte(d.letters),
+	}
 }
 
 func newDeletion(d *metav1.TopicDeletion) *Deletion {
 	if d == nil {
 		return nil
 	}
-	return &Deletion{DeletedMs: d.GetDeletedMs(), ExpiresMs: d.GetExpiresMs(), DeletedBy: d.GetDeletedBy(), segmentBytes: d.GetSegmentBytes()}
+	return &Deletion{
+		DeletedMs: d.GetDeletedMs(), ExpiresMs: d.GetExpiresMs(), DeletedBy: d.GetDeletedBy(), segmentBytes: d.GetSegmentBytes(),
+		letters: string(d.GetLettersUuid()),
+	}
 }
 
 // Trashed reports whether the topic is in the trash.
@@ -107,6 +114,9 @@ func (m *mutation) trashTopic(known *Topic, c *metav1.DeleteTopic) {
 	t.Mirror = nil // The mirror may be deleted in the meantime, so a promoted topic becomes an ordinary one.
 	t.Deletion = &Deletion{DeletedMs: c.GetTimeMs(), ExpiresMs: c.GetExpiresMs(), DeletedBy: c.GetDeletedBy()}
 	t.Deletion.segmentBytes = m.SegmentBytes(known)
+	if letters, ok := m.LetterTopic(known); ok {
+		t.Deletion.letters = string(letters.key())
+	}
 	m.topicsByUUID = m.topicsByUUID.Set(string(t.key()), &t)
 	m.trash.add(&t)
 }

@@ -78,6 +78,9 @@ type Topic struct {
 	// RestoreID identifies the topic's last restore from the trash, and is 0 if there was none. A deletion and a restore
 	// name the value that their proposer saw, so that a late retry changes nothing.
 	RestoreID uint64
+	// Erasure is nil unless this is an automatic dead-letter topic, and a client has asked to delete records of its job
+	// topic. Callers must not modify it.
+	Erasure *metav1.LetterErasure
 }
 
 // NumPartitions returns how many partitions the topic has.

@@ -234,7 +234,7 @@ func (b *viewBuilder) topic(t *metav1.TopicItem) error {
 	b.addTopic(&Topic{
 		Name: t.GetName(), UUID: uuid, Config: t.GetConfig(), CreatedMs: t.GetCreatedMs(), PartitionIDs: t.GetPartitionIds(),
 		CompactionHeld: t.GetCompactionHeld(), FirstProducerID: t.GetFirstProducerId(), Mirror: t.GetMirror(),
-		Deletion: newDeletion(t.GetDeletion()), RestoreID: t.GetRestoreId(),
+		Deletion: newDeletion(t.GetDeletion()), RestoreID: t.GetRestoreId(), Erasure: t.GetErasure(),
 	})
 	return nil
 }

@@ -23,8 +23,12 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	}
 	createLetters()
 	for name, config := range map[string]map[string]string{
-		"mailer": {groupconfig.LockDurationMs: "600000", groupconfig.Ordering: "key", groupconfig.DelayEnable: "true", groupconfig.DeadLetterTopic: "letters"},
-		"lossy":  {groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1"},
+		"mailer": {
+			groupconfig.LockDurationMs: "600000", groupconfig.Ordering: "key", groupconfig.BackoffMs: "0", groupconfig.DeadLetterTopic: "letters",
+		},
+		"lossy": {
+			groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1", groupconfig.DelayEnable: "false", groupconfig.DeadLetterEnable: "false",
+		},
 	} {
 		_, err := queues.CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{Name: name, Topics: []string{"jobs"}, Config: config})
 		require.NoError(t, err)
@@ -48,10 +52,10 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	}
 	w.c.CreateTopic("timers", 1, nil)
 	_, err = queues.CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{
-		Name: "timed", Topics: []string{"timers"}, Config: map[string]string{groupconfig.DelayEnable: "true"},
+		Name: "timed", Topics: []string{"timers"}, Config: map[string]string{groupconfig.DeadLetterEnable: "false"},
 	})
 	require.NoError(t, err)
-	w.write(n, &streamhousev1.ProduceBatchRequest{Topic: "timers", Records: []*streamhousev1.Record{due("soon")}})
+	w.write(n, &streamhousev1.ProduceBatchRequest{Topic: "timers", Records: []*streamhousev1.Record{due("soon"), {}}})
 	_, err = queues.Settle(callContext(t), &streamhousev1.SettleRequest{Queue: "timed", Settlements: []*streamhousev1.Settlement{
 		{Receipt: receive("timed", 1)[0].GetReceipt(), Action: streamhousev1.SettleAction_SETTLE_ACTION_ACCEPT},
 	}})

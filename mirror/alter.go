@@ -86,7 +86,7 @@ func newAlteration(all selection, r *streamhousev1.AlterMirrorRequest) (*alterat
 	}
 	next := *all.mirror
 	next.Spec, next.Topics, next.Groups = spec, compiled.Topics, compiled.Groups
-	dropped := all.unpromoted().where(func(t *fsm.Topic) bool { return !next.Topics.Match(t.Name) })
+	dropped := all.unpromoted().where(func(t *fsm.Topic) bool { return !next.Topics.MatchTopic(t.Name) })
 	return &alteration{all: all, dropped: dropped, next: &next, added: &topicPlan{}}, nil
 }
 
@@ -197,7 +197,7 @@ func (c *Controller) checkSource(ctx context.Context, a *alteration, withACLs bo
 		for _, pattern := range unusedPatterns(a.next.Spec.GetTopics(), slices.Collect(maps.Keys(listing.Topics))) {
 			a.notices.Addf(noticeTopic, "", "no topic that the mirror can see at the source matches %s", explainPattern(pattern))
 		}
-		maps.DeleteFunc(listing.Topics, func(name string, _ source.Topic) bool { return a.all.mirror.Topics.Match(name) || a.all.has(name) })
+		maps.DeleteFunc(listing.Topics, func(name string, _ source.Topic) bool { return a.all.mirror.Topics.MatchTopic(name) || a.all.has(name) })
 		if a.added, err = c.planNewTopics(ctx, client, a.all.view, a.next, listing); err != nil {
 			return err
 		}

@@ -110,7 +110,7 @@ func (c comparer) topics(ctx context.Context) (f findings) {
 func (c comparer) noteHidden(ctx context.Context, client *source.Client, listing *source.Metadata, n *source.Notices) error {
 	m := c.all.mirror
 	names := slices.DeleteFunc(unusedPatterns(m.Spec.GetTopics(), slices.Collect(maps.Keys(listing.Topics))), func(name string) bool {
-		return fsm.ValidateName(name) != nil || !m.Topics.Match(name) || c.all.has(name) || slices.Contains(m.DeletedTopics, name)
+		return fsm.ValidateName(name) != nil || !m.Topics.MatchTopic(name) || c.all.has(name) || slices.Contains(m.DeletedTopics, name)
 	})
 	if len(names) == 0 {
 		return nil

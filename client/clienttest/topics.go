@@ -25,11 +25,16 @@ func (n *Node) CreateTopic(_ context.Context, r *streamhousev1.CreateTopicReques
 	if r.GetPartitions() < 1 || r.GetPartitions() > 100_000 {
 		return nil, Error(codes.InvalidArgument, streamhousev1.ErrorReason_ERROR_REASON_INVALID_FIELD, "partitions must be 1 to 100000", nil)
 	}
-	t := &topic{info: &streamhousev1.Topic{Name: r.GetName(), Uuid: slices.Repeat([]byte{0xab}, 16), Config: r.GetConfig(), CreatedMs: createdMs}}
-	binary.BigEndian.PutUint32(t.info.Uuid, 0xabababab+n.c.topicsDeleted) // A recreated topic has another UUID.
-	n.c.topics[r.GetName()] = t
-	n.c.growLocked(t, int(r.GetPartitions()))
+	t := n.c.createTopicLocked(r.GetName(), int(r.GetPartitions()), r.GetConfig())
 	return &streamhousev1.CreateTopicResponse{Topic: t.info}, nil
+}
+
+func (c *Cluster) createTopicLocked(name string, partitions int, config map[string]string) *topic {
+	t := &topic{info: &streamhousev1.Topic{Name: name, Uuid: slices.Repeat([]byte{0xab}, 16), Config: config, CreatedMs: createdMs}}
+	binary.BigEndian.PutUint32(t.info.Uuid, 0xabababab+c.topicsDeleted) // A recreated topic has another UUID.
+	c.topics[name] = t
+	c.growLocked(t, partitions)
+	return t
 }
 
 const (

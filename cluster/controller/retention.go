@@ -55,24 +55,33 @@ func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs i
 	return trims[:min(len(trims), limit)]
 }
 
-// firstWaitingOffsets returns the lowest offset that may wait in a queue, for each partition that has one. Until the leader
-// of a share partition has reported that offset, all of its unsettled records count.
+// firstWaitingOffsets returns the lowest offset that may wait in a queue or for a redrive, for each partition that has
+// one. Until the leader of a share partition has reported that offset, all of its unsettled records count.
 func firstWaitingOffsets(view *fsm.View) map[uint64]int64 {
 	waiting := make(map[uint64]int64)
+	keep := func(id uint64, first int64) {
+		if other, ok := waiting[id]; !ok || first < other {
+			waiting[id] = first
+		}
+	}
 	for g := range view.ShareGroups("") {
 		config := groupconfig.ShareOf(view.GroupConfig(g.Name))
 		for _, t := range view.ShareTopics(g) {
 			for _, id := range t.PartitionIDs {
-				start, _ := view.ShareStart(g.Name, id)
-				first := start.Offset
-				if start.Retains {
-					first = start.RetainFrom
-				} else if !config.Waits() {
-					continue
+				if start, _ := view.ShareStart(g.Name, id); start.Retains {
+					keep(id, start.RetainFrom)
+				} else if config.Waits() {
+					keep(id, start.Offset)
 				}
-				if other, ok := waiting[id]; !ok || first < other {
-					waiting[id] = first
-				}
+			}
+		}
+		for _, t := range groupconfig.LetterTopics(view, g) {
+			if fsm.IsLetterTopic(t.Name) && !config.RetainLetters {
+				continue
+			}
+			for _, id := range t.PartitionIDs {
+				start, _ := view.ShareStart(g.Name+fsm.RedriveSuffix, id) // All letters wait until that group has the topic.
+				keep(id, start.Offset)
 			}
 		}
 	}

@@ -33,6 +33,8 @@ type trimJSON struct {
 	topicID uuid.UUID
 	// protected is true if the topic would reject the trim.
 	protected bool
+	// letters has the offsets below which automatic dead letters are erased, in the partitions that lose no records.
+	letters map[int32]int64
 }
 
 // partitionTrimJSON moves the log start offset of a partition from From to To.
@@ -151,14 +153,34 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 		plan.Partitions = append(plan.Partitions, partitionTrimJSON{number, from, to, to - from, max(ends[number]-to, 0)})
 		plan.Records += to - from
 	}
+	a.planLetterErasure(ctx, admin, plan, at)
 	if plan.Records > 0 && strings.Contains(t.Config[fsm.ConfigCleanupPolicy], "compact") {
 		a.logf("warning: topic %s is compacted, so a key whose newest record is deleted is gone", topic)
 	}
 	return plan, nil
 }
 
+// planLetterErasure extends a trim to the letters whose originals retention has already deleted. A time or a number of
+// records does not say which of those the user means.
+func (a *app) planLetterErasure(ctx context.Context, admin *client.Admin, plan *trimJSON, at client.Position) {
+	name := fsm.LetterTopicName(plan.Topic)
+	if _, err := admin.DescribeTopic(ctx, name); err != nil {
+		return
+	}
+	a.logf("the trim also erases the dead letters in %s whose originals were before the position", name)
+	plan.letters = make(map[int32]int64)
+	for _, part := range plan.Partitions {
+		if offset, isOffset := at.Offset(); isOffset && part.Records == 0 {
+			plan.letters[part.Partition] = offset
+		} else if at == client.LogEnd && part.Records == 0 {
+			plan.letters[part.Partition] = part.To
+		}
+	}
+}
+
 func (p *trimJSON) execute(ctx context.Context, admin *client.Admin) error {
 	before := make(map[int32]int64)
+	maps.Copy(before, p.letters)
 	for _, part := range p.Partitions {
 		if part.Records > 0 {
 			before[part.Partition] = part.To

@@ -118,7 +118,7 @@ func TestUnsentRecordsAreRefunded(t *testing.T) {
 
 func TestLateDeliveriesAreSmaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := newFixture(t, groupconfig.DeadLetterEnable, "false")
 		f.produce(plain(40)...)
 		for _, want := range []string{"0-39", "0-39x2", "0-39x3"} {
 			f.receive(want)

@@ -111,7 +111,7 @@ func (q *queue) unlockLocked(unlocks ...*metav1.ShareUnlock) (*commit, error) {
 	}
 	c, err := q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Acknowledge{Acknowledge: &metav1.ShareAcknowledge{
 		Unlocks: unlocks, DeliveryLimit: int32(q.config.DeliveryLimit),
-		DeadLetters: q.config.DeadLetterTopic != "" || !q.caughtUp, // A stale view must not drop records.
+		DeadLetters: q.writesLetters() || !q.caughtUp, // A stale view must not drop records.
 		BackoffMs:   q.config.Backoff.Milliseconds(), BackoffMaxMs: q.config.BackoffMax.Milliseconds(),
 	}}})
 	for _, u := range unlocks {

@@ -81,6 +81,8 @@ type draft struct {
 // accounts reports whether steps and saves may use what fsm.FeatureLevelQueueAccounting has added.
 func (c *conditions) accounts() bool { return c.view.FeatureLevel() >= fsm.FeatureLevelQueueAccounting }
 
+func (c *conditions) writesLetters() bool { return c.config.WritesLetters(c.view) }
+
 func (c *conditions) useView(view *fsm.View, key Key) {
 	before := c.saved
 	c.view, c.config = view, configOf(view, key.Group)
@@ -285,7 +287,8 @@ func (q *queue) maintain() (needed bool) {
 	maps.DeleteFunc(q.sessions, func(_ string, last time.Time) bool { return q.now.Sub(last) > q.config.LockDuration+sessionIdleTime })
 	_ = q.discardDeletedLocked() // The next tick retries.
 	q.startLettersLocked()
-	if q.mayExpireLocked() {
+	// The drops of dead letters are reported from the saved totals.
+	if q.mayExpireLocked() || IsRedriveGroup(q.key.Group) && q.saved.Drops.Max(q.draft.drops) != q.saved.Drops {
 		signal(q.term.saveNow)
 	}
 	return true

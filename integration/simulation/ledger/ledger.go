@@ -111,7 +111,7 @@ func (l *Ledger) Create(ctx context.Context) error {
 		}
 	}
 	config := map[string]string{
-		groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.DelayEnable: "true",
+		groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.DelayEnable: "true", groupconfig.BackoffMs: "0",
 		groupconfig.DeadLetterTopic: LettersTopic, groupconfig.DeadLetterCopy: "true",
 	}
 	if l.cfg.Ordered {
@@ -271,7 +271,7 @@ func (l *Ledger) Grow(ctx context.Context, partitions int32) error {
 func (l *Ledger) Redrive(ctx context.Context) error {
 	l.update(func() { l.redrivenEarly = l.redrivenEarly || !l.finishing })
 	n := l.anyNode()
-	for req := (&streamhousev1.RedriveQueueRequest{Name: Queue, Strict: true}); ; {
+	for req := (&streamhousev1.RedriveQueueRequest{Name: Queue}); ; {
 		resp, err := n.RedriveQueue(ctx, req)
 		if l.cfg.Logf("redrive: %v, %v", resp, err); err != nil {
 			return err

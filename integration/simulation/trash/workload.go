@@ -117,7 +117,7 @@ func (w *Workload) Create(ctx context.Context) error {
 			return fmt.Errorf("create topic %s: %w", name, err)
 		}
 	}
-	config := map[string]string{groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000"}
+	config := map[string]string{groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.BackoffMs: "0"}
 	_, err := w.anyNode().CreateQueue(ctx, &streamhousev1.CreateQueueRequest{Name: Queue, Topics: Names, Config: config})
 	if err := ignoreCode(err, codes.AlreadyExists); err != nil {
 		return fmt.Errorf("create queue %s: %w", Queue, err)
