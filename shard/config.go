@@ -28,7 +28,7 @@ type Settings struct {
 	UploadMemoryBytes int64
 	// MaxCommitDelay is the limit of the node's CommitDelay.
 	MaxCommitDelay time.Duration
-	// GroupOffsetsRetention is how long a consumer group without members is kept. Zero means forever.
+	// GroupOffsetsRetention is how long an unused committed offset is kept at least. Zero means forever.
 	GroupOffsetsRetention time.Duration
 	// UndeleteWindow is how long the previous offsets of a consumer group are kept after a reset. Zero keeps none.
 	UndeleteWindow time.Duration

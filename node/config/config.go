@@ -214,7 +214,7 @@ func (c *Config) tuningSettings() []setting {
 		{"upload-bytes-per-second", size(&c.UploadBytesPerSecond, 0, tib), "0", "limit on the rate at which the shards, merges and mirrors of this node upload together; it must exceed the rate of the writes that the node leads; 0 means no limit"},
 		{"upload-memory", size(&c.UploadMemoryBytes, 0, tib), "320MiB", "memory for the parallel uploads of all shards; each upload beyond a shard's first takes --upload-bytes of it"},
 		{"group-initial-delay", duration(&c.GroupInitialDelay, 0, time.Minute), "500ms", "time for which the first member of an empty classic consumer group waits for more members, so that they cause only one rebalance"},
-		{"group-offsets-retention", duration(&c.GroupOffsetsRetention, time.Second, 10*365*24*time.Hour), "7d", "delete the committed offsets that a consumer group has not used for this long, unless a Kafka commit sets its own retention"},
+		{"group-offsets-retention", duration(&c.GroupOffsetsRetention, time.Second, 10*365*24*time.Hour), "7d", "delete a committed offset that has not been used for this long, once it is below the log start offset"},
 
 		{"checkpoint-bytes", size(&c.CheckpointBytes, kib, tib), "256MiB", "truncate a shard's local log once it exceeds this size"},
 		{"log-retain-bytes", size(&c.LogRetainBytes, 0, tib), "256MiB", "amount of a shard's local log to keep after truncation, for lagging followers and consumers"},
