@@ -313,7 +313,7 @@ func (m *mutation) limitTrims(c *metav1.ChangeMirror) *Rejection {
 func (v *View) TrimLimit(t *Topic, partition int32) int64 {
 	mr, ok := v.Mirror(t.Mirror.GetMirror())
 	// The mirror that copies a group includes its offsets in the topics of all mirrors of the source.
-	copiesGroups := func(o *Mirror) bool { return o.SourceClusterID == mr.SourceClusterID && len(o.Spec.GetGroups()) > 0 }
+	copiesGroups := func(o *Mirror) bool { return o.SourceClusterID == mr.SourceClusterID && v.CopiesGroups(o) }
 	if ok && v.featureLevel >= FeatureLevelMirrorChanges && slices.ContainsFunc(v.mirrors, copiesGroups) {
 		return t.Mirror.GetTrimLimits()[partition]
 	}

@@ -67,6 +67,9 @@ func (f NameFilter) Match(name string) bool {
 // MatchTopic is like Match, but selects an automatic dead-letter topic exactly if it selects the topic of its jobs.
 func (f NameFilter) MatchTopic(name string) bool { return f.Match(access.JobTopic(name)) }
 
+// Excludes reports whether an exclusion of the filter matches a name.
+func (f NameFilter) Excludes(name string) bool { return matchesAny(f.exclusions, name) }
+
 // except returns a filter that selects none of the names that the patterns of another one match.
 func (f NameFilter) except(other NameFilter) NameFilter {
 	return NameFilter{f.patterns, other.patterns}

@@ -170,6 +170,18 @@ func (c comparer) groups(ctx context.Context) (f findings) {
 	return f
 }
 
+// unselectedGroups finds the groups that would lose their offsets because the mirror does not select them.
+func (c comparer) unselectedGroups(ctx context.Context) (f findings) {
+	client, err := c.cfg.Sources.Get(c.all.mirror)
+	if err == nil {
+		f.notices, err = groups.Unselected(ctx, c.all.view, client, c.all.mirror)
+	}
+	if err != nil {
+		f.transient.Missingf(noticeTopic, "", "failed to find the consumer groups of the topics: %v", err)
+	}
+	return f
+}
+
 // schemas has the metadata leader import the registry, because only the leader has a cache of it.
 func (c comparer) schemas(ctx context.Context) (f findings) {
 	m := c.all.mirror

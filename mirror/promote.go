@@ -49,7 +49,7 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 		release := pending.coversAllUnpromoted() // It is final, and the groups of remaining topics still need their offsets copied.
 		change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}}
 		switch {
-		case len(sel.mirror.Spec.GetGroups()) == 0:
+		case !sel.view.CopiesGroups(sel.mirror):
 		case !release:
 			n.Addf(noticeGroup, "", "other topics remain, so the takeover of a consumer group still needs the source; force all topics if it is lost")
 		default:
@@ -100,7 +100,7 @@ func (c *Controller) checkGaps(ctx context.Context, pending selection, r *stream
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cmp := comparer{c, selectAll(pending.view, pending.mirror), r.GetDryRun() || !isActive(pending.mirror)}
-	found := gather(ctx, cmp.topics, cmp.acls, cmp.groups, cmp.schemas)
+	found := gather(ctx, cmp.topics, cmp.acls, cmp.groups, cmp.unselectedGroups, cmp.schemas)
 	if final {
 		found = findings{notices: found.all()}
 	} else if !found.reached { // Every part has failed, and waiting may help all of them.

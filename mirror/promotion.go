@@ -305,7 +305,7 @@ func (a *attempt) compare(ctx context.Context) error {
 	comparing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c := comparer{Controller: a.Controller, all: selectAll(a.members.view, a.members.mirror)}
-	steps := []func(context.Context) findings{c.topics, c.acls}
+	steps := []func(context.Context) findings{c.topics, c.acls, c.unselectedGroups}
 	if a.comparedAll = a.members.coversAllUnpromoted(); a.comparedAll {
 		steps = append(steps, c.groups)
 	}

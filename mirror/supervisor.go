@@ -68,7 +68,7 @@ type supervisor struct {
 func newSupervisor(c *Controller, m *fsm.Mirror) *supervisor {
 	return &supervisor{
 		Controller: c, name: m.Name, id: m.ID, log: c.log.With("mirror", m.Name),
-		offsets: groups.NewCopier(groups.Config{Metadata: c.meta, Propose: c.cfg.Commands.Propose, Router: c.cfg.Router, Pool: c.cfg.Sources, Logger: c.cfg.Logger}, m),
+		offsets: groups.NewCopier(c.groupsConfig(), m),
 		schemas: schemaimport.NewMirror(c.cfg.Sources.Dialer(), c.cfg.Registry, m), schemaRequests: make(chan chan<- error),
 		promoteTurn: make(chan struct{}, 1),
 		observations: observations{

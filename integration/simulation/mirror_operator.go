@@ -35,6 +35,7 @@ func (x *mirrorRun) mirrors() streamhousev1.MirrorServiceClient {
 func (x *mirrorRun) createMirror(ctx context.Context) error {
 	spec := &streamhousev1.MirrorSpec{
 		Topics: x.mover.topics, Groups: []string{pipelineGroup, movingGroup}, Keep: x.plan.Keep, IntervalMs: x.plan.Interval.Milliseconds(),
+		AllowTakeover: []string{".*"},
 	}
 	if x.app != nil {
 		spec.Topics, spec.Groups = slices.Concat(spec.Topics, x.app.Topics()), append(spec.Groups, applicationGroup)

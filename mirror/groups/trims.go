@@ -28,7 +28,7 @@ func (c *Copier) limitTrims(ctx context.Context, m *fsm.Mirror) error {
 		return err
 	}
 	for _, other := range newTopicMap(view, m, nil).mirrors {
-		if len(other.Spec.GetGroups()) == 0 || other.GroupsReleased {
+		if !view.CopiesGroups(other) || other.GroupsReleased {
 			continue
 		}
 		if err := c.lowerForGroups(ctx, limits, m, other); err != nil {
@@ -101,14 +101,14 @@ func (c *Copier) lowerForGroups(ctx context.Context, limits map[uint64]int64, m,
 	if err != nil {
 		return err
 	}
-	if err := r.readSource(ctx, client, other); err != nil {
+	if err := r.readSource(ctx, c.cfg.Metadata.View(), client, other); err != nil {
 		return err
 	}
 	view := c.cfg.Metadata.View()
 	for name, g := range r.groups {
 		here := r.here(name)
 		_, isQueue := view.ShareGroup(name)
-		copied := here.Mirror(view) != nil && !isQueue
+		copied := here.MirrorFor(view, other) != nil && !isQueue
 		if g.groupType == typeShare {
 			copied = !other.Finished && shareObstacle(view, other, here) == ""
 		}

@@ -156,13 +156,15 @@ type MirrorSpec struct {
 	Keep              bool                   `protobuf:"varint,8,opt,name=keep,proto3" json:"keep,omitempty"`
 	IntervalMs        int64                  `protobuf:"varint,9,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
 	MaxBytesPerSecond int64                  `protobuf:"varint,10,opt,name=max_bytes_per_second,json=maxBytesPerSecond,proto3" json:"max_bytes_per_second,omitempty"`
-	// The remaining fields require feature level 17.
+	// The next four fields require feature level 17.
 	ExcludeTopics  []string          `protobuf:"bytes,11,rep,name=exclude_topics,json=excludeTopics,proto3" json:"exclude_topics,omitempty"`
 	ExcludeGroups  []string          `protobuf:"bytes,12,rep,name=exclude_groups,json=excludeGroups,proto3" json:"exclude_groups,omitempty"`
 	MapCommonNames bool              `protobuf:"varint,13,opt,name=map_common_names,json=mapCommonNames,proto3" json:"map_common_names,omitempty"`
 	Principals     map[string]string `protobuf:"bytes,14,rep,name=principals,proto3" json:"principals,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// This field requires feature level 20.
+	AllowTakeover []string `protobuf:"bytes,15,rep,name=allow_takeover,json=allowTakeover,proto3" json:"allow_takeover,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorSpec) Reset() {
@@ -289,6 +291,13 @@ func (x *MirrorSpec) GetMapCommonNames() bool {
 func (x *MirrorSpec) GetPrincipals() map[string]string {
 	if x != nil {
 		return x.Principals
+	}
+	return nil
+}
+
+func (x *MirrorSpec) GetAllowTakeover() []string {
+	if x != nil {
+		return x.AllowTakeover
 	}
 	return nil
 }
@@ -1701,7 +1710,7 @@ var File_streamhouse_meta_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	" streamhouse/meta/v1/mirror.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\"\xad\x04\n" +
+	" streamhouse/meta/v1/mirror.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\"\xd4\x04\n" +
 	"\n" +
 	"MirrorSpec\x12\x16\n" +
 	"\x06source\x18\x01 \x03(\tR\x06source\x12\x16\n" +
@@ -1721,7 +1730,8 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x10map_common_names\x18\r \x01(\bR\x0emapCommonNames\x12O\n" +
 	"\n" +
 	"principals\x18\x0e \x03(\v2/.streamhouse.meta.v1.MirrorSpec.PrincipalsEntryR\n" +
-	"principals\x1a=\n" +
+	"principals\x12%\n" +
+	"\x0eallow_takeover\x18\x0f \x03(\tR\rallowTakeover\x1a=\n" +
 	"\x0fPrincipalsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x03\n" +
