@@ -50,6 +50,8 @@ type TopicChange struct {
 	Unset      []string
 	// EnableCompaction ends the hold on a topic that had the compact policy before fsm.FeatureLevelMerges.
 	EnableCompaction bool
+	// Confirm accepts that the change can delete records. KafkaRules implies it, because Kafka's requests cannot say so.
+	Confirm bool
 	// BasedOn is the fsm.ConfigChecksum of the configs from which the change was derived, or 0. If the topic has other
 	// configs by now, the change fails with an error for which fsm.IsConfigConflict is true.
 	BasedOn uint64
@@ -295,6 +297,11 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	if r.ValidateOnly { // Otherwise, Apply checks the protection.
 		alterable := func(v *fsm.View, t *fsm.Topic) error { return v.CheckAlterable(t, command.GetAlterTopic()) }
 		if err := r.Check(ctx, t, alterable); err != nil {
+			return nil, err
+		}
+	}
+	if !c.Confirm && !r.KafkaRules {
+		if err := r.a.checkKeepsRecords(ctx, t, command.GetAlterTopic()); err != nil {
 			return nil, err
 		}
 	}

@@ -103,6 +103,9 @@ type TopicChange struct {
 	// EnableCompaction starts the compaction of a topic that already had the compact policy before the cluster was
 	// upgraded to a version that compacts. Compaction then deletes the older values of each key.
 	EnableCompaction bool
+	// Confirm accepts that the change can delete records, as a lower retention or the start of compaction does. Without
+	// it, such a change of a topic that has records fails with [ErrConfirmationRequired], which describes the effect.
+	Confirm bool
 }
 
 func topicFrom(t *streamhousev1.Topic) Topic {
@@ -183,6 +186,7 @@ func (a *Admin) listTopics(ctx context.Context, req *streamhousev1.ListTopicsReq
 func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange) (Topic, error) {
 	res, err := request(ctx, a.c, idempotent, api.AlterTopic, &streamhousev1.AlterTopicRequest{
 		Name: name, SetConfig: change.Set, UnsetConfig: change.Unset, Partitions: change.Partitions, EnableCompaction: change.EnableCompaction,
+		Confirm: change.Confirm,
 	})
 	if err == nil && change.EnableCompaction && !res.GetCompactionEnabled() {
 		return Topic{}, &Error{

@@ -147,7 +147,7 @@ func (in configInputs) observeGRPC(t *testing.T, v *version) behavior {
 	for key, values := range in.values { // Concurrent changes share their fsyncs.
 		group.Go(func() error {
 			for _, value := range values {
-				res, err := v.node.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: "grpc", SetConfig: map[string]string{key: value}})
+				res, err := v.node.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: "grpc", SetConfig: map[string]string{key: value}, Confirm: true})
 				if err != nil && status.Code(err) != codes.InvalidArgument {
 					return fmt.Errorf("%s: %w", configInput(key, value), err)
 				}

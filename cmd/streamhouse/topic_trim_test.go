@@ -122,7 +122,7 @@ func TestTrimSaysWhatItDoesNotKnow(t *testing.T) {
 
 func TestTrimWarnsOfACompactedTopic(t *testing.T) {
 	s := newTrimShell(t)
-	s.ok("", "topic", "alter", "t", "--config", "cleanup.policy=compact")
+	s.ok("", "topic", "alter", "t", "--config", "cleanup.policy=compact", "--execute")
 	require.Contains(t, s.run("", "topic", "trim", "t", "--before", "end").stderr, "warning: topic t is compacted")
 }
 
