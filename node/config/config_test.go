@@ -405,7 +405,9 @@ func TestNonLoopbackListenerRequiresCredentials(t *testing.T) {
 	}
 	for insecure, mode := range map[string]string{"false": "enforce", "true": "off"} {
 		flags["insecure"] = insecure
-		c, err := loadWith(t, flags, []string{"STREAMHOUSE_TOKEN=of-a-client", "STREAMHOUSE_PROFILE=p", "STREAMHOUSE_PROFILES_FILE=f"}, "")
+		c, err := loadWith(t, flags, []string{
+			"STREAMHOUSE_TOKEN=of-a-client", "STREAMHOUSE_PROFILE=p", "STREAMHOUSE_PROFILES_FILE=f", "STREAMHOUSE_ALLOW_PLAINTEXT=true",
+		}, "")
 		require.NoError(t, err)
 		require.Equal(t, mode, c.InitialSecurity)
 		require.Equal(t, !c.Insecure, c.NeedsCredentials())

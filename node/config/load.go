@@ -41,7 +41,7 @@ var plainEnv = map[string]string{"log-format": "LOG_FORMAT", "log-level": "LOG_L
 // otherEnv lists the variables that have the prefix but are not node settings.
 var otherEnv = []string{
 	envPrefix + "ADDR", envPrefix + "CLUSTER_ID", envPrefix + "CONFIG", envPrefix + "TLS_CA", envPrefix + "TLS_CERT", envPrefix + "TLS_KEY",
-	envPrefix + "TOKEN", envPrefix + "TOKEN_FILE", envPrefix + "PROFILE", envPrefix + "PROFILES_FILE",
+	envPrefix + "TOKEN", envPrefix + "TOKEN_FILE", envPrefix + "PROFILE", envPrefix + "PROFILES_FILE", envPrefix + "ALLOW_PLAINTEXT",
 	envPrefix + "DEV_HOST", envPrefix + "DEV_DATA_DIR",
 }
 
