@@ -124,6 +124,8 @@ func (c *Caller) principal(s *access.State) (Principal, error) {
 		return p, unauthenticated("user %s is disabled", p.User)
 	case c.login != nil && (u.CreatedMs != c.login.CreatedMs || len(u.Scram) == 0):
 		return p, unauthenticated("user %s or its password was deleted", p.User)
+	case u.Name == "" && s.Banned(p.User):
+		return p, unauthenticated("user %s was deleted; create it again to accept its credentials", p.User)
 	default:
 		return Principal{p.User, u.Admin}, nil
 	}

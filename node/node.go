@@ -312,6 +312,9 @@ func (n *Node) Ready(context.Context) error {
 	} else if err != nil {
 		return err
 	}
+	if n.metadata.awaitsMode() {
+		return errors.New("the node has moved to the network, and has not checked the security mode yet")
+	}
 	if s := n.group.View().Access(); n.cfg.BootstrapAdminFile != "" && s.Mode() == access.Enforce && !s.HasAdmin() {
 		return errors.New("the first administrator has not been created yet")
 	}

@@ -45,6 +45,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 	steps := []func(context.Context, *stack) error{
 		n.startTLS,
 		n.startFiles,
+		n.holdClientsIfMoved,
 		n.startClients,
 		n.startAccess,
 		n.startTracing,
@@ -56,6 +57,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.awaitPortMap,
 		n.startCluster,
 		n.startMetadata,
+		n.chooseMode,
 		n.newGuard,
 		n.startEvents,
 		n.startSchemaBackups,
@@ -127,7 +129,9 @@ func (n *Node) startHTTP(ctx context.Context, st *stack) error {
 	if err != nil {
 		return fmt.Errorf("--http-addr: %w", err)
 	}
-	cfg := httpConfig{Gatherer: n.reg, Ready: n.Ready, Access: httpAccess{n.auth}, MetricsPublic: n.cfg.MetricsPublic, Logger: n.log}
+	cfg := httpConfig{
+		Gatherer: n.reg, Ready: n.Ready, Access: httpAccess{n.auth, n.httpHosts()}, MetricsPublic: n.cfg.MetricsPublic, Logger: n.log,
+	}
 	if n.cfg.HTTPAPI {
 		n.api = n.newAPI()
 		cfg.API = n.api
@@ -209,6 +213,9 @@ func (n *Node) startStore(ctx context.Context, st *stack) error {
 			return fmt.Errorf("--object-store %s: %w", object.Redact(n.cfg.ObjectStore), err)
 		}
 		return nil
+	}
+	if err := checkEncryption(ctx, b, n.cfg.ObjectStore, n.log); err != nil {
+		return fmt.Errorf("--object-store %s: %w", object.Redact(n.cfg.ObjectStore), err)
 	}
 	storeChecker := bootstrap.NewStoreChecker(n.bucket, n.cfg.ObjectStore, id, n.log.With("logger", "node"))
 	verified, err := storeChecker.CheckOnce(ctx)

@@ -99,7 +99,7 @@ type Config struct {
 	MetricsPublic bool
 	Insecure      bool
 
-	// InitialSecurity is the security mode of a cluster that this node bootstraps.
+	// InitialSecurity is the security mode of a cluster that this node bootstraps; see also ChosenSecurity.
 	InitialSecurity                            string
 	BootstrapAdminFile, AdminSocket, AuditFile string
 	OIDC                                       auth.OIDC
@@ -160,7 +160,7 @@ func (c *Config) clusterSettings() []setting {
 		{"grpc-addr", addr(&c.GRPCAddr), "127.0.0.1:50051", "listen address for gRPC clients"},
 		{"http-addr", addr(&c.HTTPAddr), "127.0.0.1:8080", "listen address for /metrics, /health, /live, /ready and /debug/pprof/, and for --http-api"},
 		{"http-api", boolean(&c.HTTPAPI), "false", "serve the JSON API at /api/v1/, the console at /ui/ and the schema registry on --http-addr"},
-		{"http-hosts", hosts(&c.HTTPHosts), "", "comma-separated host names, other than localhost, under which the API is reached if it needs neither TLS nor credentials"},
+		{"http-hosts", hosts(&c.HTTPHosts), "", "comma-separated domain names, other than the advertised ones, under which --http-addr is reached if it needs neither TLS nor credentials"},
 		{"http-path-prefix", pathPrefix(&c.HTTPPathPrefix), "", "path below which a reverse proxy publishes the API, the console and the schema registry, such as /streamhouse"},
 		{"raft-addr", addr(&c.RaftAddr), "127.0.0.1:7000", "listen address for Raft and other node-to-node traffic"},
 		{"gossip-addr", addr(&c.GossipAddr), "127.0.0.1:7946", "listen address for gossip (TCP and UDP)"},
@@ -188,7 +188,7 @@ func (c *Config) clusterSettings() []setting {
 		{"metrics-public", boolean(&c.MetricsPublic), "false", "serve /metrics without authentication"},
 		{"insecure", boolean(&c.Insecure), "false", "allow unauthenticated listeners on non-loopback addresses"},
 
-		{"initial-security", choice(&c.InitialSecurity, "off", "observe", "enforce"), "", "security mode of a new cluster (default: enforce if any listener is on a non-loopback address and --insecure is not set, otherwise off)"},
+		{"initial-security", choice(&c.InitialSecurity, "off", "observe", "enforce"), "", "security mode of a new cluster, and of one with the mode off whose node leaves loopback or --insecure (default for a new cluster: enforce if any listener is on a non-loopback address and --insecure is not set, otherwise off)"},
 		{"bootstrap-admin-file", filePath(&c.BootstrapAdminFile), "", "file that contains NAME, NAME:PASSWORD or NAME:TOKEN; creates this administrator if the cluster has none"},
 		{"admin-socket", socketPath(&c.AdminSocket), "", "path of the admin Unix socket, whose clients have all permissions; \"off\" disables it (default: <data-dir>/admin.sock)"},
 		{"oidc-issuer", text(&c.OIDC.Issuer, "url", false), "", "also accept JSON Web Tokens from this OpenID Connect issuer"},
