@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/shard/upload"
@@ -45,6 +46,8 @@ type queuedObject struct {
 	// accepted means that the manifest lists all of the object's segments.
 	accepted bool
 	err      error
+	// rejected holds the rejected segments of this object, and of those that were in flight before it.
+	rejected []*metav1.SegmentRef
 }
 
 func (p *uploadPipeline) busy() bool { return len(p.queue) > 0 }
@@ -218,15 +221,39 @@ func (s *Shard) uploadObject(ctx context.Context, o, previous *queuedObject) (ac
 		if <-previous.done; previous.err != nil {
 			return false, previous.err
 		}
+		o.rejected = slices.Clip(previous.rejected)
 	}
 	if obj == nil {
 		return true, nil
 	}
-	ends, accepted, err := s.commitSegments(ctx, name, obj)
+	if err := s.checkRecoverable(o); err != nil {
+		return false, err
+	}
+	ends, accepted, rejected, err := s.commitSegments(ctx, name, obj)
 	if err != nil {
 		return false, err
 	}
+	o.rejected = append(o.rejected, rejected...)
 	return accepted, s.logUploaded(ctx, ends)
+}
+
+// checkRecoverable returns an error if a recovery would take an object for stranded. A deletion can let the manifest
+// accept an object although it has rejected an earlier one. A recovery that misses the deletion then needs the rejected
+// object to fill the gap, so that one must still exist, and must not overlap the manifest.
+func (s *Shard) checkRecoverable(o *queuedObject) error {
+	view := s.cfg.Metadata.View()
+	for _, earlier := range o.rejected {
+		e := earlier.GetEntry()
+		p, ok := view.Partition(e.GetPartitionId())
+		if !ok || !slices.Contains(o.ids, p.ID) {
+			continue
+		}
+		overlaps := e.GetBaseOffset() < p.UploadedEnd && p.UploadedEnd < e.GetEndOffset()
+		if overlaps || !view.ObjectKnown(earlier.GetObject()) {
+			return fmt.Errorf("the manifest has rejected the preceding object %s", earlier.GetObject())
+		}
+	}
+	return nil
 }
 
 // putObject writes an object to the bucket when the node's scheduler allows it. previous may be nil.

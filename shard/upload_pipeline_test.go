@@ -249,7 +249,7 @@ func TestParallelUploadsContinueInPinnedBatches(t *testing.T) {
 	})
 }
 
-// A deposed leader commits a segment that ends inside the second upload, so the manifest rejects all that are in flight.
+// A deposed leader commits a segment that ends inside the second upload, so the shard abandons the later ones.
 func TestParallelUploadsRestartAfterALostRace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -265,8 +265,35 @@ func TestParallelUploadsRestartAfterALostRace(t *testing.T) {
 		require.NoError(t, g.bucket.Put(t.Context(), name, obj.Body(), obj.SizeBytes))
 		g.metadata.do(t, fsm.NewCommand(&metav1.CommitSegments{Object: name, ObjectBytes: uint64(obj.SizeBytes), Segments: obj.Segments}))
 		g.finish()
-		require.Len(t, slices.Collect(g.metadata.View().UnusedObjects()), 4)
+		require.Len(t, slices.Collect(g.metadata.View().UnusedObjects()), 2)
 	})
+}
+
+// Two deletions let the manifest accept the second upload after it has rejected the first. The shard commits it only
+// while a recovery that knows just the first deletion can find the rejected one.
+func TestUploadFollowsARejectedOneOnlyIfThatExists(t *testing.T) {
+	t.Parallel()
+	for deleted, wantEnd := range map[bool]int64{false: 4, true: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGatedNode(t, memoryFor(8))
+			for range 2 {
+				g.write(1, 2, strings.Repeat("x", fullUploadBytes), false)
+				g.idle()
+			}
+			g.metadata.do(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 1}))
+			g.end(0, nil)
+			if rejected := slices.Collect(g.metadata.View().UnusedObjects()); deleted {
+				g.metadata.do(t, fsm.NewCommand(&metav1.DropObjects{Objects: rejected}))
+				g.metadata.do(t, fsm.NewCommand(&metav1.ForgetObjects{Objects: rejected}))
+			}
+			g.metadata.do(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 2}))
+			g.end(1, nil)
+			p, _ := g.metadata.View().Partition(1)
+			require.Equal(t, wantEnd, p.UploadedEnd)
+			close(g.opened)
+			g.waitUploaded()
+		})
+	}
 }
 
 func TestTransactionSpansParallelUploads(t *testing.T) {

@@ -286,15 +286,18 @@ func planObjects(runs map[uint64]memRun) []plannedObject {
 	return objects
 }
 
-// commitSegments commits the object's segments to the manifest. It returns the new uploaded ends, and whether the manifest
-// has accepted all segments. The command is idempotent, so it is safe to retry after a timeout leaves its outcome unknown.
-func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Object) (ends []uploadedEnd, accepted bool, err error) {
+// commitSegments commits the object's segments to the manifest. It returns the new uploaded ends, whether the manifest
+// has accepted all segments, and those that it has rejected for their base offsets. The command is idempotent, so it is
+// safe to retry after a timeout leaves its outcome unknown.
+func (s *Shard) commitSegments(
+	ctx context.Context, name string, obj *segment.Object,
+) (ends []uploadedEnd, accepted bool, rejected []*metav1.SegmentRef, err error) {
 	cmd := fsm.NewCommand(&metav1.CommitSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: s.cfg.Shard, Segments: obj.Segments, TimeMs: s.nowMs(),
 	})
 	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, name, cmd)
 	if err != nil {
-		return nil, false, err
+		return nil, false, nil, err
 	}
 	var stale []uint64
 	for i, outcome := range res.GetSegments() {
@@ -304,7 +307,7 @@ func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Ob
 			ends = append(ends, uploadedEnd{seg.GetPartitionId(), seg.GetEndOffset()})
 			s.cfg.Metrics.countSegments(s.cfg.Metadata.View(), seg.GetPartitionId(), 0, 1)
 		case metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE:
-			stale = append(stale, seg.GetPartitionId())
+			stale, rejected = append(stale, seg.GetPartitionId()), append(rejected, &metav1.SegmentRef{Object: name, Entry: seg})
 		case metav1.SegmentOutcome_SEGMENT_OUTCOME_WRONG_WRITER: // the metadata has lost a promotion
 			s.log.ErrorContext(ctx, "failed to upload records, because their topic is mirrored; keeping them in the log", "partition_id", seg.GetPartitionId())
 		default: // the partition was deleted or has moved
@@ -313,9 +316,9 @@ func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Ob
 	accepted = len(ends) == len(obj.Segments)
 	if len(stale) > 0 {
 		if err := s.cfg.Metadata.Barrier(ctx); err != nil {
-			return nil, false, err
+			return nil, false, nil, err
 		}
 		ends = append(ends, s.manifestEnds(stale)...)
 	}
-	return ends, accepted, nil
+	return ends, accepted, rejected, nil
 }
