@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -49,6 +50,8 @@ type Recovery struct {
 	BaseName string
 	// BaseOutdated means that a newer backup than Base exists, but cannot be read.
 	BaseOutdated bool
+	// NewestBackupMs is when the newest backup was written, readable or not. It is 0 if there is none.
+	NewestBackupMs int64
 	// ClusterID, ClusterName, Shards and CreatedMs describe the cluster as it was created. Base must belong to the same
 	// cluster, and may have more shards.
 	ClusterID, ClusterName string
@@ -59,6 +62,8 @@ type Recovery struct {
 	// Objects lists the objects in the bucket that Base refers to, and all others that were found. Objects that are not
 	// in Base must include their footers, and so must those that ListedFootersNeeded returns.
 	Objects []FoundObject
+	// LostPages is set if footers take the place of the pages that cannot be read.
+	LostPages *LostPages
 	// ReplacedWindowMs is the undelete window of a topic that was deleted and recreated after the backup. If it is 0, such
 	// a topic is not recovered, and its objects are left to the operator.
 	ReplacedWindowMs int64
@@ -153,6 +158,12 @@ type rebuild struct {
 	queues View
 	// lacksFooter means that an object that the backup does not list has no usable footer.
 	lacksFooter bool
+	// lostReferences holds the references that were removed from the backup, by partition id. formerlySealed holds the
+	// objects that their pages may have listed, as far as the backup has a record of them.
+	lostReferences map[uint64][]Reference
+	formerlySealed map[string]bool
+	// uses holds what the objects that the backup does not know say about each topic, by UUID.
+	uses map[[16]byte]topicUse
 	// fresh holds the partitions that are newer than the backup, by topic UUID.
 	fresh           map[[16]byte]*freshTopic
 	nextPartitionID uint64 // the next partition id to allocate
@@ -161,7 +172,6 @@ type rebuild struct {
 
 // freshTopic describes the partitions of a topic that appear in object footers but not in the backup.
 type freshTopic struct {
-	name       string
 	createdMs  int64 // creation time of the oldest object
 	lowestID   uint64
 	mirrored   bool // whether a mirror wrote one of the segments
@@ -179,6 +189,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		partitions: make(map[uint64]*Partition), found: make(map[uint64][]*candidate), fresh: make(map[[16]byte]*freshTopic),
 		listedRecords: make(map[listedKey]int64), released: make(map[string]bool), inDoubt: make(map[string]bool),
 		rejected: make(map[string]string), promotedEnds: make(map[uint64]int64), result: &RecoveryReport{RecoveryID: r.ID},
+		uses: make(map[[16]byte]topicUse),
 	}
 	if rb.base == nil {
 		rb.base = emptyView()
@@ -195,6 +206,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 	if r.Shards < 1 || r.Shards > MaxShards {
 		return nil, fmt.Errorf("invalid shard count %d: must be between 1 and %d", r.Shards, MaxShards)
 	}
+	rb.removeLostReferences()
 	rb.recoverLayout()
 	rb.generations, rb.queues.released = rb.base.generations, rb.base.released
 	rb.nextPartitionID, rb.featureLevel = rb.base.nextPartition, max(rb.base.featureLevel, FeatureLevelRecovery)
@@ -226,11 +238,15 @@ func (rb *rebuild) addObject(o *FoundObject) {
 		rb.generations.Newest, rb.generations.OpenedMs = generation, 0
 		rb.featureLevel = max(rb.featureLevel, FeatureLevelHistory) // An older node would not find the next generations.
 	}
+	if rb.addFormerlySealed(o) {
+		return
+	}
 	if rb.base.ObjectKnown(o.Name) {
 		for _, s := range o.Footer.GetSegments() {
 			rb.listedRecords[listedKey{o.Name, s.GetEntry().GetPartitionId()}] = s.GetRecords()
 		}
-		return // The backup is authoritative for this object.
+		rb.addRejectedUploads(o)
+		return
 	}
 	if rb.mayBeSealed(o) {
 		return
@@ -276,11 +292,20 @@ func (rb *rebuild) addObject(o *FoundObject) {
 		default:
 			rb.notePartition(o, uuid, s)
 		}
-		rb.found[id] = append(rb.found[id], &candidate{
-			Segment: seg, epoch: o.RecoveryID, records: s.GetRecords(), logStart: rb.provenLogStart(o, s), compactedMs: s.GetCompactedMs(),
-			mirrored: s.GetEntry().GetMirrored(), uncommitted: max(min(s.GetUncommittedOffsets(), seg.BaseOffset), 0),
-		})
+		rb.uses[uuid] = rb.uses[uuid].with(&seg, s.GetTopic())
+		rb.addCandidate(o, s)
 	}
+}
+
+// addCandidate offers a segment in an object's footer to its partition.
+func (rb *rebuild) addCandidate(o *FoundObject, s *metav1.FooterSegment) *candidate {
+	e := s.GetEntry()
+	c := &candidate{
+		Segment: newSegment(o.Name, e), epoch: o.RecoveryID, records: s.GetRecords(), logStart: rb.provenLogStart(o, s),
+		compactedMs: s.GetCompactedMs(), mirrored: e.GetMirrored(), uncommitted: max(min(s.GetUncommittedOffsets(), e.GetBaseOffset()), 0),
+	}
+	rb.found[e.GetPartitionId()] = append(rb.found[e.GetPartitionId()], c)
+	return c
 }
 
 // notePartition records a partition that is newer than the backup.
@@ -288,7 +313,7 @@ func (rb *rebuild) notePartition(o *FoundObject, uuid [16]byte, s *metav1.Footer
 	t := rb.fresh[uuid]
 	id := s.GetEntry().GetPartitionId()
 	if t == nil {
-		t = &freshTopic{name: s.GetTopic(), createdMs: o.Footer.GetCreatedMs(), lowestID: id, partitions: make(map[int32]freshPartition)}
+		t = &freshTopic{createdMs: o.Footer.GetCreatedMs(), lowestID: id, partitions: make(map[int32]freshPartition)}
 		rb.fresh[uuid] = t
 	}
 	t.createdMs = min(t.createdMs, o.Footer.GetCreatedMs())
@@ -301,7 +326,7 @@ func (rb *rebuild) notePartition(o *FoundObject, uuid [16]byte, s *metav1.Footer
 }
 
 // addNewTopics adds the topics and partitions that are newer than the backup. If two topics share a name, the one with
-// the higher partition ids was created later, so the other one was deleted.
+// the higher partition ids was created later, so the other one was deleted. redoRestores decides whether it came back.
 func (rb *rebuild) addNewTopics() {
 	rb.nextPartitionID = max(rb.nextPartitionID+recoveryIDGap, uint64(rb.in.TimeMs)*idsPerMs)
 	byName := make(map[string][16]byte)
@@ -317,35 +342,17 @@ func (rb *rebuild) addNewTopics() {
 		f := rb.fresh[uuid]
 		t, known := rb.topics[uuid]
 		if !known {
-			if older, taken := byName[f.name]; taken {
+			name := rb.uses[uuid].name
+			if older, taken := byName[name]; taken {
 				rb.deleteReplacedTopic(older)
 			}
-			byName[f.name] = uuid
-			t = &Topic{Name: f.name, UUID: uuid, CreatedMs: f.createdMs, Mirror: rb.mirrorOfNewTopic(f)}
+			byName[name] = uuid
+			t = &Topic{Name: name, UUID: uuid, CreatedMs: f.createdMs, Mirror: rb.mirrorOfNewTopic(name, f)}
+			t.Config = map[string]string{ConfigRetentionMs: strconv.Itoa(Unlimited)} // The default could delete records that it kept.
 			rb.topics[uuid] = t
-			rb.result.unknownConfig = append(rb.result.unknownConfig, uuid)
 		}
 		rb.addFreshPartitions(t, f)
 	}
-}
-
-// deleteReplacedTopic handles a topic that must have been deleted, because a newer topic has its name. The deletion may
-// have been a mistake, or may even have been undone under another name, so the topic goes to the trash if there is one.
-func (rb *rebuild) deleteReplacedTopic(uuid [16]byte) {
-	t := rb.topics[uuid]
-	if rb.in.ReplacedWindowMs > 0 && rb.base.featureLevel >= FeatureLevelUndelete && !t.Mirrored() {
-		t.Mirror, t.Deletion = nil, &Deletion{DeletedMs: rb.in.TimeMs, ExpiresMs: rb.in.TimeMs + rb.in.ReplacedWindowMs}
-		return
-	}
-	for _, id := range t.PartitionIDs {
-		rb.queues.enqueueAs(Reference{PartitionID: id, DeletedMs: max(rb.in.TimeMs, 1), InDoubt: true}, rb.partitions[id].Segments)
-		rb.keepAll(slices.DeleteFunc(rb.listedCandidates(rb.partitions[id]), func(s *candidate) bool { return s.Sealed() }))
-		rb.keepAll(rb.found[id])
-		delete(rb.partitions, id)
-		delete(rb.found, id)
-	}
-	delete(rb.topics, uuid)
-	rb.result.Replaced = append(rb.result.Replaced, t.Name)
 }
 
 // addFreshPartitions grows a topic to include the highest partition number that was found. A partition that appears in
@@ -419,6 +426,7 @@ func (rb *rebuild) view() (*View, error) {
 	v := b.view()
 	rb.pauseMirrors(v)
 	rb.recoverShareGroups(v)
+	rb.redoRestores(v)
 	if err := v.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilt metadata is inconsistent: %w", err)
 	}

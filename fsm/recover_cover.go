@@ -26,6 +26,10 @@ type candidate struct {
 	outdated bool
 	// mirrored means that a mirror wrote the segment. It is unset if the backup lists the segment.
 	mirrored bool
+	// rejected means that the backup has the segment's object, because the manifest had rejected the segment.
+	rejected bool
+	// formerlySealed means that a lost page may have listed the segment.
+	formerlySealed bool
 }
 
 // The criteria by which covers are compared, most important first. Lower values are better.

@@ -9,8 +9,8 @@ import (
 )
 
 // mirrorOfNewTopic returns the state of a topic that a mirror has discovered or reset since the backup, or nil.
-func (rb *rebuild) mirrorOfNewTopic(f *freshTopic) *metav1.TopicMirror {
-	mr, ok := rb.base.firstMirror(func(mr *Mirror) bool { return f.mirrored && !mr.Finished && rb.base.selects(mr, f.name) })
+func (rb *rebuild) mirrorOfNewTopic(name string, f *freshTopic) *metav1.TopicMirror {
+	mr, ok := rb.base.firstMirror(func(mr *Mirror) bool { return f.mirrored && !mr.Finished && rb.base.selects(mr, name) })
 	if !ok {
 		return nil
 	}

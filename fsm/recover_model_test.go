@@ -52,6 +52,8 @@ type modelCluster struct {
 	bucket  map[string]*modelObject
 	backups []*View // the readable backups, oldest first
 	epochs  []string
+	// backupMs is the time of the newest backup.
+	backupMs int64
 }
 
 func newModelCluster(t *testing.T) *modelCluster {
@@ -114,7 +116,17 @@ func (c *modelCluster) produce(id uint64, keys ...int) modelSegment {
 	for i, key := range keys {
 		c.logs[id] = append(c.logs[id], modelRecord{base + int64(i), c.tick(), max(key, -key), key < 0})
 	}
-	return c.segment(c.partition(id), base, base+int64(len(keys)), slices.Clone(c.logs[id][base:]))
+	return c.pending(id, base)
+}
+
+// pending returns the upload of a partition's records from an offset on.
+func (c *modelCluster) pending(id uint64, base int64) modelSegment {
+	p := c.partition(id)
+	s := c.segment(p, base, int64(len(c.logs[id])), slices.Clone(c.logs[id][base:]))
+	if s.footer.UncommittedOffsets = base - min(base, p.NextBase()); p.LogStart > p.UploadedEnd {
+		s.footer.LogStartOffset = min(p.LogStart, base)
+	}
+	return s
 }
 
 func (c *modelCluster) upload(segments ...modelSegment) string {
@@ -122,6 +134,15 @@ func (c *modelCluster) upload(segments ...modelSegment) string {
 	name, entries := c.put(segments...)
 	c.apply(commit(name, 0, entries...))
 	return name
+}
+
+// tryCommit proposes an upload that the manifest may reject.
+func (c *modelCluster) tryCommit(name string, entries []*metav1.SegmentEntry) {
+	c.t.Helper()
+	cmd := commit(name, 0, entries...)
+	cmd.GetCommitSegments().TimeMs = c.nowMs
+	_, err := c.state.Apply(c.view().Index()+1, cmd)
+	require.NoError(c.t, err)
 }
 
 // rewrite is a merge that has read its sources.
@@ -219,7 +240,7 @@ func (c *modelCluster) compact(chunk int, crashes func() bool) {
 }
 
 func (c *modelCluster) backUp() *View {
-	c.backups = append(c.backups, c.view())
+	c.backups, c.backupMs = append(c.backups, c.view()), c.tick()
 	return c.view()
 }
 
@@ -251,7 +272,8 @@ func (c *modelCluster) cleanUp(spare func(name string) bool) {
 func (c *modelCluster) plan(base *View) (*View, *RecoveryReport) {
 	c.t.Helper()
 	r := &Recovery{ID: c.newID(), Epochs: c.epochs, Base: base, ClusterID: "C1", ClusterName: "test", Shards: 1}
-	r.TimeMs = c.nowMs
+	r.TimeMs, r.NewestBackupMs = c.nowMs, c.backupMs
+	r.BaseOutdated = len(c.backups) > 0 && base != c.backups[len(c.backups)-1]
 	for _, name := range slices.Sorted(maps.Keys(c.bucket)) {
 		o := c.bucket[name].FoundObject
 		if base != nil && base.ObjectKnown(name) {
@@ -343,6 +365,8 @@ type randomCluster struct {
 	rnd *rand.Rand
 	// earlier is the view of a former leader, whose merges become orphans.
 	earlier *View
+	// parallel adds uploads that overlap, and deletions beyond the uploaded end.
+	parallel bool
 }
 
 func (c *randomCluster) oneIn(n int) bool { return c.rnd.IntN(n) == 0 }
@@ -384,6 +408,41 @@ func (c *randomCluster) readRuns(v *View) (w rewrite, ok bool) {
 	return w, true
 }
 
+// uploadInParallel starts several uploads of the plain partition, while deletions overtake them and backups are
+// written. The last one that the manifest accepts is durable, and the shard uploads the remaining records again.
+func (c *randomCluster) uploadInParallel() {
+	type upload struct {
+		name    string
+		entries []*metav1.SegmentEntry
+	}
+	var inFlight []upload
+	for range 1 + c.rnd.IntN(3) {
+		name, entries := c.put(c.produce(plainID, make([]int, 1+c.rnd.IntN(3))...))
+		inFlight = append(inFlight, upload{name, entries})
+	}
+	end := int64(len(c.logs[plainID]))
+	for i, u := range inFlight {
+		if c.oneIn(2) {
+			c.backUp()
+		}
+		switch next, base := c.partition(plainID).NextBase(), u.entries[0].GetBaseOffset(); {
+		case i > 0 && next < base && c.oneIn(2):
+			c.apply(trim(plainID, base))
+		case next < end-1 && c.oneIn(2):
+			c.apply(trim(plainID, next+1+c.rnd.Int64N(min(end-1-next, 3))))
+		}
+		if c.tryCommit(u.name, u.entries); c.oneIn(4) {
+			c.apply(drop(u.name))
+		}
+	}
+	if next := c.partition(plainID).NextBase(); next < end {
+		c.upload(c.pending(plainID, next))
+	}
+	if c.oneIn(3) {
+		c.recoverFromAnyBackup()
+	}
+}
+
 func (c *randomCluster) recoverFromAnyBackup() {
 	var base *View
 	newest := len(c.backups) > 0 && c.oneIn(3)
@@ -408,6 +467,9 @@ func (c *randomCluster) recoverFromAnyBackup() {
 }
 
 func (c *randomCluster) step() {
+	if c.parallel && c.oneIn(8) {
+		c.uploadInParallel()
+	}
 	switch k := c.rnd.IntN(24); {
 	case k < 7:
 		c.uploadTo(c.partitions()...)
@@ -445,7 +507,7 @@ func TestRecoverRandomMerges(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			c := &randomCluster{modelCluster: newModelCluster(t), rnd: rand.New(rand.NewPCG(seed, 2))}
+			c := &randomCluster{modelCluster: newModelCluster(t), rnd: rand.New(rand.NewPCG(seed, 2)), parallel: seed%4 != 2}
 			c.uploadTo(plainID, compactedID)
 			c.earlier = c.view()
 			for range 80 {

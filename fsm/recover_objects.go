@@ -9,13 +9,18 @@ type listedKey struct {
 }
 
 // ListedFootersNeeded returns the names of the objects in Base whose footers Recover also needs. Those are the merged
-// objects of partitions that were compacted after the backup, because only a footer tells how many records are left.
+// objects of partitions that were compacted after the backup, because only a footer tells how many records are left,
+// and those that may have a rejected upload.
 func (r *Recovery) ListedFootersNeeded() map[string]bool {
 	names, seen := make(map[string]bool), make(map[uint64]bool)
 	if r.Base == nil {
 		return names
 	}
+	overtaken := r.Base.hasOvertakenUploads()
 	for i := range r.Objects {
+		if name := r.Objects[i].Name; overtaken && r.Base.mayHaveRejectedUpload(name) {
+			names[name] = true
+		}
 		for _, s := range r.Objects[i].Footer.GetSegments() {
 			p, ok := r.Base.Partition(s.GetEntry().GetPartitionId())
 			if !ok || seen[p.ID] || s.GetCompactedMs() <= p.CompactedMs {
@@ -39,7 +44,7 @@ func (rb *rebuild) defect(name string) string {
 	case IsLost(name):
 		return "no object contains these offsets"
 	case !exists && IsPage(name):
-		return "both copies of the page that locates these offsets are corrupt or missing; run streamhouse cluster rebuild-page"
+		return "both copies of the page that locates these offsets are corrupt or missing; add --verify-all to read footers instead"
 	case !exists:
 		return "the object is missing"
 	case uint64(max(o.SizeBytes, 0)) != rb.objectBytes(name):
@@ -61,7 +66,9 @@ func (rb *rebuild) objectBytes(name string) uint64 {
 
 // reject records that a segment must not be used. Its object is reported and kept, so that an operator can decide.
 func (rb *rebuild) reject(s *candidate, reason string) {
-	rb.rejected[s.Object], rb.inDoubt[s.Object] = reason, true
+	if !s.rejected { // The lost cluster has decided about that one.
+		rb.rejected[s.Object], rb.inDoubt[s.Object] = reason, true
+	}
 }
 
 func (rb *rebuild) keepAll(segments []*candidate) {
@@ -80,6 +87,7 @@ func (rb *rebuild) releaseUnchosen(p *Partition, candidates []*candidate, gaps [
 			if s.BaseOffset < p.LogStart {
 				rb.released[s.Object] = true
 			}
+		case s.rejected: // The backup knows that these bytes are unneeded.
 		case s.doubtful || s.EndOffset > p.NextBase() || overlapsGap(gaps, &s.Segment):
 			rb.inDoubt[s.Object] = true
 		default:
@@ -126,6 +134,9 @@ func (rb *rebuild) addObjects(b *viewBuilder, live map[string]uint32) {
 		}
 	}
 	for d := range rb.base.DroppedObjects() {
+		if live[d.Name] > 0 { // It has a rejected upload that the recovery needs.
+			continue
+		}
 		b.dropped.Set(d.Name, marker{timeMs: d.DroppedMs}) // An index of the old log would put the floor above all writers.
 	}
 }

@@ -3,7 +3,8 @@ package fsm
 import "slices"
 
 // A recovery keeps the page references of the backup as they are. Its caller unseals the entries that other objects
-// overlap, so a reference that still overlaps one has a page that cannot be read.
+// overlap, and lets footers replace the pages that cannot be read. A reference that still overlaps an object has a lost
+// page for which that would have taken too long.
 
 // mayBeSealed reports whether an object that the backup does not know may have a segment in one of its pages. The
 // recovery must then leave it unknown, because any record would contradict the reference count in the page.
@@ -17,7 +18,7 @@ func (rb *rebuild) dropUnderReferences(p *Partition, found []*candidate) []*cand
 		refs := rb.base.ReferencesIn(p.ID, s.BaseOffset, s.EndOffset)
 		overlaps := slices.ContainsFunc(refs, func(ref Reference) bool { return ref.DeletedMs == 0 })
 		if overlaps {
-			rb.reject(s, "its offsets are sealed in a page that cannot be read")
+			rb.reject(s, "its offsets are sealed in a page that cannot be read; add --verify-all to use it")
 		}
 		return overlaps
 	})

@@ -9,18 +9,18 @@ import (
 type RecoveryReport struct {
 	RecoveryID string
 	Topics     []RecoveredTopic
-	// Replaced names the topics that were deleted and then recreated under the same name.
+	// Replaced names the topics that are not recovered, because they were deleted and then recreated under the same name.
 	Replaced []string
 	// DeletedSegments counts the segments of deleted topics that were found in objects that the backup does not list.
 	DeletedSegments int
 	// Skipped lists the objects that the recovery could not use.
 	Skipped []SkippedObject
-	// Trashed names the topics that are recovered into the trash. Topics omits them.
-	Trashed []string
+	// Trash describes the topics that are recovered into the trash. Topics omits them.
+	Trash []RecoveredTopic
+	// Restored names the topics that leave the trash, because their objects show that they had been restored.
+	Restored []string
 	// PausedMirrors names the mirrors that the recovery has paused.
 	PausedMirrors []string
-
-	unknownConfig [][16]byte
 }
 
 // RecoveredTopic describes a recovered topic.
@@ -28,8 +28,8 @@ type RecoveredTopic struct {
 	Name       string
 	UUID       [16]byte
 	Partitions []RecoveredPartition
-	// ConfigUnknown means that the topic was not in the backup. It has the default config, and lacks any empty
-	// partitions above the highest partition that was found.
+	// ConfigUnknown means that the topic was not in the backup. It has unlimited retention and otherwise the default
+	// config, and lacks any empty partitions above the highest partition that was found.
 	ConfigUnknown bool
 }
 
@@ -61,7 +61,7 @@ type SkippedObject struct {
 	Name, Reason string
 }
 
-// Records returns how many records can be read in all topics. It is an upper bound if a partition is compacted.
+// Records returns how many records can be read in all live topics. It is an upper bound if a partition is compacted.
 func (r *RecoveryReport) Records() int64 {
 	var n int64
 	for _, t := range r.Topics {
@@ -72,10 +72,10 @@ func (r *RecoveryReport) Records() int64 {
 	return n
 }
 
-// LostRecords returns how many offsets are in gaps.
+// LostRecords returns how many offsets are in gaps, including those in the trash.
 func (r *RecoveryReport) LostRecords() int64 {
 	var n int64
-	for _, t := range r.Topics {
+	for _, t := range slices.Concat(r.Topics, r.Trash) {
 		for _, p := range t.Partitions {
 			for _, g := range p.Gaps {
 				n += g.To - g.From
@@ -89,7 +89,7 @@ func (r *RecoveryReport) LostRecords() int64 {
 // from the bucket or are known to be corrupt.
 func (r *RecoveryReport) Missing() []string {
 	names := make(map[string]bool)
-	for _, t := range r.Topics {
+	for _, t := range slices.Concat(r.Topics, r.Trash) {
 		for _, p := range t.Partitions {
 			for _, g := range p.Gaps {
 				if g.Object != "" {
@@ -111,25 +111,30 @@ func (r *RecoveryReport) skip(o *FoundObject, reason string) {
 // report completes the report with the record counts and gaps of the rebuilt view.
 func (rb *rebuild) report(v *View) *RecoveryReport {
 	for t := range v.Topics() {
-		rt := RecoveredTopic{Name: t.Name, UUID: t.UUID, ConfigUnknown: slices.Contains(rb.result.unknownConfig, t.UUID)}
-		for _, id := range t.PartitionIDs {
-			p, _ := v.Partition(id)
-			rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(p)}
-			rp.Compacted = p.CompactedMs > 0 || t.compacts() || slices.ContainsFunc(rb.found[id], func(s *candidate) bool {
-				return s.records < s.EndOffset-s.BaseOffset
-			})
-			rp.Records = rp.End - rp.LogStart
-			for _, g := range rp.Gaps {
-				rp.Records -= g.To - g.From
-			}
-			rt.Partitions = append(rt.Partitions, rp)
-		}
-		rb.result.Topics = append(rb.result.Topics, rt)
+		rb.result.Topics = append(rb.result.Topics, rb.describe(v, t))
 	}
 	for t := range v.Trash() {
-		rb.result.Trashed = append(rb.result.Trashed, t.Name)
+		rb.result.Trash = append(rb.result.Trash, rb.describe(v, t))
 	}
 	return rb.result
+}
+
+func (rb *rebuild) describe(v *View, t *Topic) RecoveredTopic {
+	_, known := rb.base.StoredTopic(t.UUID)
+	rt := RecoveredTopic{Name: t.Name, UUID: t.UUID, ConfigUnknown: !known}
+	for _, id := range t.PartitionIDs {
+		p, _ := v.Partition(id)
+		rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(p)}
+		rp.Compacted = p.CompactedMs > 0 || t.compacts() || slices.ContainsFunc(rb.found[id], func(s *candidate) bool {
+			return s.records < s.EndOffset-s.BaseOffset
+		})
+		rp.Records = rp.End - rp.LogStart
+		for _, g := range rp.Gaps {
+			rp.Records -= g.To - g.From
+		}
+		rt.Partitions = append(rt.Partitions, rp)
+	}
+	return rt
 }
 
 // gaps returns the offset ranges of a partition that cannot be read.
@@ -141,6 +146,8 @@ func (rb *rebuild) gaps(p *Partition) []RecoveredGap {
 		if IsLost(s.Object) {
 			if g.Object = rb.missingListedObject(p.ID, g.From, g.To); g.Object != "" {
 				g.Reason = rb.defect(g.Object)
+			} else if ref, ok := rb.lostReferenceAt(p.ID, g.From); ok {
+				g.Object, g.Reason = ref.Object, "no object contains these offsets, and the page that located them is corrupt or missing"
 			}
 		}
 		if g.Reason != "" {

@@ -40,8 +40,10 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	}
 	usable = rb.dropStranded(p, usable)
 
-	if _, known := rb.base.Partition(p.ID); !known && len(usable) > 0 {
-		// There is no way to tell whether earlier records were lost or deleted by retention.
+	// There is no way to tell whether earlier records were lost or deleted if the janitor has seen a newer backup, or if
+	// the footers do not prove deletions yet.
+	mayBeDeleted := rb.in.Base == nil || rb.in.BaseOutdated || rb.base.featureLevel < FeatureLevelHistory
+	if _, known := rb.base.Partition(p.ID); !known && mayBeDeleted && len(usable) > 0 {
 		oldest := slices.MinFunc(usable, func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) })
 		p.LogStart = max(p.LogStart, oldest.BaseOffset)
 	}
@@ -173,12 +175,15 @@ func dropLostRaces(found []*candidate, backupEnd int64) []*candidate {
 // covered their offsets. They are not used even to fill a gap, because they could bring back deleted keys.
 func followCompaction(p *Partition, listed, found []*candidate) (usable, stale []*candidate) {
 	for _, s := range found {
-		if s.compactedMs < p.CompactedMs && s.BaseOffset < p.CompactedEnd {
+		switch {
+		case s.formerlySealed: // The pass may have written it, or have left it alone.
+			usable = append(usable, s)
+		case s.compactedMs < p.CompactedMs && s.BaseOffset < p.CompactedEnd:
 			stale = append(stale, s)
-			continue
+		default:
+			s.compactedMs = max(s.compactedMs, p.CompactedMs)
+			usable = append(usable, s)
 		}
-		s.compactedMs = max(s.compactedMs, p.CompactedMs)
-		usable = append(usable, s)
 	}
 	all := slices.Concat(listed, usable)
 	for _, s := range all {

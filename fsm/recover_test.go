@@ -224,6 +224,11 @@ func TestRecoverRecreatedTopic(t *testing.T) {
 		got, _ := v.Topic("orders")
 		require.Equal(t, uuidOf(2), got.UUID[:])
 		require.Equal(t, int64(4), report.Records())
+		if !withBase { // Nothing shows that the cluster had no trash.
+			require.Equal(t, "orders", report.Trash[0].Name)
+			require.EqualValues(t, 10, report.Trash[0].Partitions[0].Records)
+			continue
+		}
 		require.Equal(t, []string{"orders"}, report.Replaced)
 		require.False(t, v.ObjectKnown("C/00/1/a.seg"), "the old topic's objects are not scheduled for deletion")
 	}
@@ -244,6 +249,19 @@ func TestRecoverWithoutBackup(t *testing.T) {
 	require.Equal(t, int64(6), first.UploadedEnd)
 	require.Equal(t, int64(recoveredMs+1)*idsPerMs, v.NextProducerID())
 	require.True(t, report.Topics[0].ConfigUnknown)
+	config := v.TopicOf(first).EffectiveConfig()
+	require.Equal(t, []int64{Unlimited, Unlimited, Unlimited}, []int64{config.RetentionMs, config.RetentionBytes, config.WaitingRetentionMs()})
+}
+
+// The janitor deletes nothing that no backup has marked, so the first object of a new topic was lost.
+func TestRecoverReportsTheLostStartOfANewTopic(t *testing.T) {
+	p := newLostCluster(t)
+	p.mustApply(setLevel(FeatureLevelHistory))
+	base := p.state.View()
+	p.create("orders", 1)
+	p.put("b", "orders", 0, 5, 8)
+	_, report := p.runRecovery(base)
+	require.EqualValues(t, 5, report.LostRecords())
 }
 
 func TestRecoveredSecurityMode(t *testing.T) {

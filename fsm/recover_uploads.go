@@ -19,6 +19,50 @@ func (rb *rebuild) provenLogStart(o *FoundObject, s *metav1.FooterSegment) int64
 	return s.GetLogStartOffset()
 }
 
+// A deletion that ends inside an upload in flight makes the manifest reject that upload. If another deletion then ends
+// where the next upload starts, the manifest accepts that one, and its writes are acknowledged as durable. A backup
+// from between the two deletions has only the rejected upload, whose footer alone shows that the next one can follow.
+
+// hasOvertakenUploads reports whether records of any partition were deleted before their upload.
+func (v *View) hasOvertakenUploads() bool {
+	for p := range v.partitions.Values() {
+		if p.LogStart > p.UploadedEnd {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveRejectedUpload reports whether an object has unneeded bytes, and is so recent that an upload which overlapped
+// it can still be committed.
+func (v *View) mayHaveRejectedUpload(name string) bool {
+	o, known := v.objects.Get(name)
+	unneeded := known && (o.deadSinceMs != 0 || !o.listed()) || v.ObjectDropped(name)
+	return unneeded && !IsPage(name) && GenerationOf(name)+1 >= v.generations.FirstOpen()
+}
+
+// addRejectedUploads offers the segments of a known object that a deletion has kept out of the manifest, although they
+// have retained records.
+func (rb *rebuild) addRejectedUploads(o *FoundObject) {
+	for _, s := range o.Footer.GetSegments() {
+		e := s.GetEntry()
+		p, ok := rb.base.Partition(e.GetPartitionId())
+		isUpload := o.RecoveryID >= rb.base.recoveryID && e.GetLastUploadMs() == 0 && !e.GetMirrored()
+		if ok && isUpload && p.LogStart > p.UploadedEnd && e.GetEndOffset() > p.LogStart {
+			rb.addCandidate(o, s).rejected = true
+		}
+	}
+}
+
+// mayFollowDeletedObject reports whether the janitor may have deleted the uploads that were in flight when s was
+// written. It deletes only what a backup has marked, so that takes a backup that is newer than both the base and s.
+func (rb *rebuild) mayFollowDeletedObject(s *candidate) bool {
+	if s.rejected || rb.in.Base != nil && !rb.in.BaseOutdated {
+		return false
+	}
+	return rb.in.NewestBackupMs == 0 || ObjectCreatedMs(s.Object) <= rb.in.NewestBackupMs
+}
+
 // committedEnd returns an offset up to which the manifest had listed the partition when the segment was written.
 func (s *candidate) committedEnd() int64 {
 	if s.Merged() {
@@ -38,22 +82,22 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	if rb.lacksFooter {
 		return found // That object may be the earlier upload.
 	}
-	mayBeDeleted := rb.in.Base == nil || rb.in.BaseOutdated // A newer backup may have allowed the janitor to delete it.
 	committed := p.NextBase()
 	for _, s := range found {
 		committed = max(committed, s.committedEnd())
 	}
 	end, reached := committed, map[int64]bool{committed: true}
 	// If a deletion has ended inside an upload, the manifest may have rejected it and its successors, or have accepted a
-	// successor after another deletion. These uploads stay, but are followed separately so that they strand no others.
+	// successor after another deletion. Nor is it known whether it accepted an upload whose predecessor the janitor may
+	// have deleted. These uploads stay, but are followed separately so that they strand no others.
 	doubtfulEnd, doubtful := committed, make(map[int64]bool)
 	stranded := make(map[*candidate]bool)
 	for _, s := range slices.SortedStableFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
 		switch {
 		case s.EndOffset <= committed:
-		case reached[s.BaseOffset], mayBeDeleted && s.BaseOffset > end:
+		case reached[s.BaseOffset]:
 			reached[s.EndOffset], end = true, max(end, s.EndOffset)
-		case doubtful[s.BaseOffset], s.BaseOffset < p.LogStart && committed == p.LogStart:
+		case doubtful[s.BaseOffset], s.BaseOffset < p.LogStart && committed == p.LogStart, s.BaseOffset > end && rb.mayFollowDeletedObject(s):
 			doubtful[s.EndOffset], doubtfulEnd = true, max(doubtfulEnd, s.EndOffset)
 		case s.uncommitted > 0:
 			stranded[s], p.UploadedEnd = true, max(p.UploadedEnd, s.committedEnd())

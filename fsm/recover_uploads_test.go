@@ -242,3 +242,64 @@ func TestStrandedUploadRevealsWhereATopicWasPromoted(t *testing.T) {
 	require.Equal(t, []string{"a"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
 	require.Equal(t, "promoted", ordersState(v))
 }
+
+// The backup is from between two deletions. The first made the manifest reject an upload, and the second let it accept
+// the next one.
+func TestRecoveryKeepsTheUploadAfterOneThatTheBackupKnows(t *testing.T) {
+	for _, state := range []string{"unused", "marked for deletion", "shared"} {
+		t.Run(state, func(t *testing.T) {
+			c := newModelCluster(t)
+			segments := []modelSegment{c.produce(plainID, 1, 2)}
+			if state == "shared" {
+				segments = append(segments, c.produce(compactedID, 1))
+			}
+			first, entries := c.put(segments...)
+			ahead := c.produce(plainID, 3, 4)
+			ahead.footer.UncommittedOffsets = 2
+			c.apply(trim(plainID, 1))
+			c.tryCommit(first, entries)
+			if state == "marked for deletion" {
+				c.apply(drop(first))
+			}
+			base := c.backUp()
+			c.apply(trim(plainID, 2))
+			second := c.upload(ahead)
+
+			v, report := c.plan(base)
+			require.Equal(t, []string{first, second}, objectsOf(partitionOf(t, v, "plain", 0).Segments))
+			require.False(t, v.ObjectDropped(first))
+			require.Positive(t, v.ObjectDeadSinceMs(first), "the deleted record must still be purged")
+			require.Empty(t, report.Skipped)
+		})
+	}
+}
+
+// The janitor deletes only what a backup has marked, so it cannot have deleted the predecessor of a later upload.
+func TestUploadAfterTheNewestBackupIsStranded(t *testing.T) {
+	for backupMs, wantEnd := range map[int64]int64{recoveredMs - 1: 0, recoveredMs + 1: 20} {
+		p := newLostCluster(t)
+		p.create("orders", 1)
+		p.putAhead(objectAt(recoveredMs), 0, 10, 20)
+		v, _, err := Recover(&Recovery{
+			ID: "R1", TimeMs: recoveredMs, Base: p.state.View(), BaseOutdated: true, NewestBackupMs: backupMs, ClusterID: "C1", Shards: 3,
+			Objects: p.objects,
+		})
+		require.NoError(t, err)
+		require.Equal(t, wantEnd, partitionOf(t, v, "orders", 0).NextBase())
+	}
+}
+
+// Two leaders had uploads in flight, and either may have been committed after an object that the janitor has deleted.
+func TestUploadThatMayBeUnacknowledgedStrandsNothing(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	p.putAhead("deposed", 0, 10, 20)
+	p.putAhead("committed", 0, 12, 25)
+	v, _, err := Recover(&Recovery{
+		ID: "R1", TimeMs: recoveredMs, Base: p.state.View(), BaseOutdated: true, ClusterID: "C1", Shards: 3, Objects: p.objects,
+	})
+	require.NoError(t, err)
+	last, _ := partitionOf(t, v, "orders", 0).FindSegment(24)
+	require.NotNil(t, last)
+	require.Equal(t, "committed", last.Object)
+}

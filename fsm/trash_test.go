@@ -218,7 +218,7 @@ func TestRecoveryKeepsADeletedTopicBesideItsNamesake(t *testing.T) {
 
 		v, report := p.runRecovery(backup)
 		require.Empty(t, report.Replaced)
-		require.Equal(t, []string{"jobs"}, report.Trashed)
+		require.Equal(t, "jobs", report.Trash[0].Name)
 		require.Greater(t, storedTopic(v, 1).Deletion.ExpiresMs, int64(recoveredMs+windowMs), "the outage must not use up the window")
 		p.state.view = v
 		p.mustApply(p.undelete("before"))

@@ -33,6 +33,8 @@ type Cluster struct {
 	BatchObjects int
 	// MaxMissing limits the missing sealed segments that become gaps. The default is 100,000.
 	MaxMissing int
+	// LostPageObjects limits the objects in the period of the lost pages. The default is DefaultLostPageObjects.
+	LostPageObjects int
 	// ReplacedWindow becomes fsm.Recovery.ReplacedWindowMs.
 	ReplacedWindow time.Duration
 }
@@ -116,6 +118,9 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Epochs: recoveries.allClaimed,
 		BaseOutdated: len(p.Corrupt) > 0, ReplacedWindowMs: c.ReplacedWindow.Milliseconds(),
 	}
+	if len(bases) > 0 {
+		r.NewestBackupMs = max(timeOf(bases[len(bases)-1].id).UnixMilli(), 0)
+	}
 	if err := p.readSchemas(ctx, b, r, recoveries.claimed); err != nil {
 		return nil, err
 	}
@@ -159,6 +164,9 @@ func (p *Plan) examineObjects(ctx context.Context, b object.Bucket, r *fsm.Recov
 			return err
 		}
 		if err := s.lookUpListed(ctx, r.Base); err != nil {
+			return err
+		}
+		if err := s.replaceLostPages(ctx, r, cmp.Or(p.cluster.LostPageObjects, DefaultLostPageObjects)); err != nil {
 			return err
 		}
 		s.complete(r)

@@ -55,6 +55,10 @@ type recoverJSON struct {
 	FurtherMissingSegments int `json:"further_missing_segments"`
 	// SealedSegments is the number of all retained segments in pages.
 	SealedSegments int64 `json:"sealed_segments"`
+	// Trash describes the topics that Trashed names. LostRecords includes their gaps, but Records omits their records.
+	Trash []recoverTopicJSON `json:"trash,omitempty"`
+	// Restored lists the topics that leave the trash, because their objects show that they had been restored.
+	Restored []string `json:"restored_topics,omitempty"`
 }
 
 type recoverRegistryJSON struct {
@@ -177,7 +181,7 @@ func (a *app) recoverCluster(ctx context.Context, opts recoverOptions) error {
 		return err
 	}
 	if opts.verifyAll {
-		cluster.AuditRequests = math.MaxInt
+		cluster.AuditRequests, cluster.LostPageObjects = math.MaxInt, math.MaxInt
 	}
 	cluster.ReplacedWindow = opts.undeleteWindow
 	plan, err := recovery.NewPlan(ctx, bucket, cluster)
@@ -242,7 +246,7 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 	j := &recoverJSON{
 		ClusterID: c.ID, ClusterName: c.Name, Recovery: r.RecoveryID, Checkpoint: p.Checkpoint, Damaged: append([]string{}, p.Corrupt...),
 		Objects: p.Objects, Records: r.Records(), LostRecords: r.LostRecords(), Topics: []recoverTopicJSON{},
-		Replaced: append([]string{}, r.Replaced...), Trashed: r.Trashed, Skipped: []recoverSkipJSON{}, Executed: executed,
+		Replaced: append([]string{}, r.Replaced...), Restored: r.Restored, Skipped: []recoverSkipJSON{}, Executed: executed,
 		LostRecordsIsLowerBound: true, UsersWithoutPassword: []string{}, PausedMirrors: append([]string{}, r.PausedMirrors...),
 		Registry: recoverRegistryJSON{
 			Schemas: p.View.Schemas().NumSchemas(), Versions: p.View.Schemas().NumVersions(),
@@ -268,6 +272,9 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 	}
 	for _, t := range r.Topics {
 		j.Topics = append(j.Topics, newRecoverTopicJSON(p, t))
+	}
+	for _, t := range r.Trash {
+		j.Trashed, j.Trash = append(j.Trashed, t.Name), append(j.Trash, newRecoverTopicJSON(p, t))
 	}
 	for _, s := range r.Skipped {
 		j.Skipped = append(j.Skipped, recoverSkipJSON{Object: s.Name, Reason: s.Reason})
@@ -365,10 +372,15 @@ func (r recoverRegistryJSON) text() string {
 func (a *app) writeRecovery(format output.Format, j *recoverJSON) error {
 	rows := a.newTable("TOPIC", "PARTITION", "OFFSETS", "RECORDS", "NEWEST RECORD", "STATE")
 	var values []string
-	for _, t := range j.Topics {
-		values = append(values, t.Topic)
+	for i, t := range slices.Concat(j.Topics, j.Trash) {
+		name := t.Topic
+		if i < len(j.Topics) {
+			values = append(values, name)
+		} else {
+			name += " (deleted)"
+		}
 		for _, p := range t.Partitions {
-			rows.Add(t.Topic, p.Partition, fmt.Sprintf("%d to %d", p.LogStart, p.End), p.Records, p.NewestRecordTime, a.recoveredState(t, p))
+			rows.Add(name, p.Partition, fmt.Sprintf("%d to %d", p.LogStart, p.End), p.Records, p.NewestRecordTime, a.recoveredState(t, p))
 		}
 	}
 	if format == output.Table {
@@ -399,7 +411,7 @@ func (a *app) recoveredState(t recoverTopicJSON, p recoverPartitionJSON) string 
 		return a.style.Bad(strings.Join(parts, "; "))
 	}
 	if t.ConfigUnknown {
-		return a.style.Warn("config unknown")
+		return a.style.Warn("config unknown, retention unlimited")
 	}
 	return "contiguous, end unverified"
 }
@@ -415,8 +427,11 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 	for _, name := range j.Replaced {
 		a.logf("topic %s was deleted and recreated; only the newer topic is recovered", name)
 	}
+	for _, name := range j.Restored {
+		a.logf("topic %s is recovered as a live topic, because it has received records since its deletion", name)
+	}
 	if len(j.Trashed) > 0 {
-		a.logf(`the trash has %s, which "streamhouse topic list --deleted" shows; a topic that was restored after the backup is there again`,
+		a.logf(`the trash has %s, which "streamhouse topic list --deleted" shows; repeat any restore that the recovery has missed`,
 			output.Count(len(j.Trashed), "deleted topic"))
 	}
 	for _, t := range j.Topics {

@@ -34,6 +34,19 @@ func TestRecoverReportsUnknownLoss(t *testing.T) {
 	}
 }
 
+func TestRecoverReportsTheTrash(t *testing.T) {
+	lost := []fsm.RecoveredPartition{{End: 9, Gaps: []fsm.RecoveredGap{{From: 2, To: 5, Object: "o", Reason: "the object is missing"}}}}
+	plan := &recovery.Plan{
+		View: fsm.New().View(), Checkpoint: "backup",
+		Report: &fsm.RecoveryReport{Trash: []fsm.RecoveredTopic{{Name: "t", Partitions: lost}}, Restored: []string{"back"}},
+	}
+	var out bytes.Buffer
+	a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
+	require.NoError(t, a.writeRecovery(output.Table, newRecoverJSON(recovery.Cluster{}, plan, false)))
+	require.Regexp(t, `(?s)3 lost records.*t \(deleted\).*lost 2 to 5.*topic back is recovered as a live topic`, out.String())
+	require.ErrorIs(t, plan.CheckComplete(), recovery.ErrIncomplete)
+}
+
 func TestRecoverListsAbortedTransactions(t *testing.T) {
 	plan := &recovery.Plan{
 		View:       fsm.New().View(),

@@ -93,8 +93,8 @@ type cluster struct {
 	meta   *metadata
 	bucket *object.Memory
 	// These take effect at the next start.
-	pageEntries, batchObjects, maxInFlight, maxMissing int
-	generationInterval                                 time.Duration
+	pageEntries, batchObjects, maxInFlight, maxMissing, lostPageObjects int
+	generationInterval                                                  time.Duration
 	// mergerDelay keeps the merger's rounds apart from the keeper's. Otherwise the merger may see a partition between two
 	// seals of one round, and merge its small segments. That is safe, but changes the layout that a test expects.
 	mergerDelay time.Duration
@@ -318,6 +318,7 @@ func (c *cluster) plan(auditRequests int) *recovery.Plan {
 	c.t.Helper()
 	plan, err := recovery.NewPlan(c.ctx(), c.bucket, recovery.Cluster{
 		ID: "C", Name: "c", Shards: 1, AuditRequests: auditRequests, BatchObjects: c.batchObjects, MaxMissing: c.maxMissing,
+		LostPageObjects: c.lostPageObjects,
 	})
 	require.NoError(c.t, err)
 	return plan

@@ -187,6 +187,7 @@ func TestLostPageKeepsItsObjects(t *testing.T) {
 		_, reported := c.missing.Load(lost)
 		require.True(t, reported)
 
+		c.lostPageObjects = 1 // The recovery then keeps the reference.
 		gaps := c.recoverCluster(0).Report.Topics[0].Partitions[0].Gaps
 		require.Len(t, gaps, 1)
 		require.Equal(t, fsm.RecoveredGap{From: 4 * segmentRecords, To: 8 * segmentRecords, Object: lost, Reason: gaps[0].Reason}, gaps[0])

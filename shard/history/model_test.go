@@ -202,6 +202,14 @@ func (m *model) checkRecovery(execute bool) {
 	m.upload(m.partitions()...)
 	m.stop()
 	before, auditRequests := m.meta.View(), pick(m, []int{0, 1})
+	if refs := slices.Collect(before.References()); len(refs) > 0 && !execute && m.random.IntN(2) == 0 {
+		copies, stored := page.Copies(pick(m, refs).Object), m.stored()
+		restore := m.remove(slices.DeleteFunc(copies[:], func(name string) bool { return !stored[name] })...)
+		withoutPage := m.plan(auditRequests)
+		restore()
+		require.Zero(m.t, withoutPage.Report.LostRecords())
+		m.check(withoutPage.View)
+	}
 	plan := m.plan(auditRequests)
 	require.NoError(m.t, plan.CheckComplete())
 	require.Zero(m.t, plan.Report.LostRecords())

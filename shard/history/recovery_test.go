@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/page"
 )
 
 func (c *cluster) backups() (names []string) {
@@ -102,6 +103,10 @@ func TestOutdatedBackupGetsItsReplacedPageBack(t *testing.T) {
 		c.stop()
 		c.corruptAllBackups()
 		restore()
+		require.NoError(t, c.plan(0).CheckComplete())
+		require.EqualValues(t, 16*segmentRecords, c.plan(0).Report.Records())
+
+		c.lostPageObjects = 1 // There are too many footers to read.
 		plan := c.plan(0)
 		require.ErrorIs(t, plan.CheckComplete(), recovery.ErrIncomplete)
 		_, err := recovery.RebuildPage(c.ctx(), c.bucket, "C", plan.Report.Missing()[0])
@@ -109,6 +114,59 @@ func TestOutdatedBackupGetsItsReplacedPageBack(t *testing.T) {
 		require.NoError(t, c.plan(0).CheckComplete())
 		require.EqualValues(t, 16*segmentRecords, c.plan(0).Report.Records())
 	})
+}
+
+func TestOutdatedBackupGetsPurgedRecordsOfSealedObjects(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := &model{cluster: startCluster(t), entries: make(map[referenceKey][]fsm.PageEntry)}
+		kept := m.createTopic("kept", 1, nil)[0]
+		objects := m.uploadSealed(kept, m.createTopic("gone", 1, nil)[0])
+		m.run(settleTime)
+		restore := m.saveNewestBackup()
+		m.deleteTopic("gone")
+		m.run(settleTime)
+		require.False(t, m.stored()[objects[0]])
+		m.stop()
+		m.corruptAllBackups()
+		restore()
+
+		report := m.recoverCluster(0).Report
+		require.Empty(t, report.Skipped)
+		require.EqualValues(t, 14*segmentRecords, report.Records())
+		require.EqualValues(t, 14*segmentRecords, report.LostRecords(), "the backup still has the deleted topic")
+		m.deleteTopic("gone")
+		m.topics = []string{"kept"}
+		m.finish()
+	})
+}
+
+// The objects behind a lost page are shared with a partition whose pages are intact, and one of them may be missing.
+func TestRecoveryReadsFootersInPlaceOfALostPage(t *testing.T) {
+	t.Parallel()
+	for _, missing := range []int{0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &model{cluster: startCluster(t), entries: make(map[referenceKey][]fsm.PageEntry), topics: []string{"t"}}
+			ids := m.createTopic("t", 2, nil)
+			objects := m.uploadSealed(ids...)
+			m.run(settleTime)
+			m.stop()
+			copies := page.Copies(m.partition(ids[0]).Segments[1].Object)
+			m.remove(append(copies[:], objects[5:5+missing]...)...)
+
+			plan := m.recoverCluster(0)
+			require.EqualValues(t, 2*missing*segmentRecords, plan.Report.LostRecords())
+			if missing > 0 {
+				require.ElementsMatch(t, []string{copies[0], objects[5]}, plan.Report.Missing())
+				m.trim(ids[0], 6*segmentRecords)
+				m.trim(ids[1], 6*segmentRecords)
+			} else {
+				m.check(plan.View)
+				require.Zero(t, plan.View.ReleasesInFlight())
+			}
+			m.finish()
+		})
+	}
 }
 
 func TestRecoveryLooksBeyondEmptyGenerations(t *testing.T) {

@@ -1,0 +1,111 @@
+package fsm
+
+import (
+	"math"
+	"slices"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+// lateWriteMs is how far after a deletion the timestamp of a record from before it may lie. It allows for a node that
+// learns of the deletion late, and for the clocks of producers.
+const lateWriteMs = 60_000
+
+// topicUse is what the footers say about a topic's recent use. No footer records a deletion or a restore, and a topic
+// in the trash still uploads its pending records, so an upload alone does not show that the topic was live.
+type topicUse struct {
+	// name is the topic's name in its newest object.
+	name, newestObject string
+	// uploadedMs is the time of the last upload. writtenMs is when the newest record was written, which is the earlier
+	// of its timestamp and its upload.
+	uploadedMs, writtenMs int64
+}
+
+// with returns the use after adding a segment, whose footer has the given topic name.
+func (u topicUse) with(s *Segment, name string) topicUse {
+	if u.name == "" || compareAge(s.Object, u.newestObject) > 0 {
+		u.name, u.newestObject = name, s.Object
+	}
+	if _, uploadedMs := s.UploadTimes(); uploadedMs < math.MaxInt64 {
+		u.uploadedMs = max(u.uploadedMs, uploadedMs)
+		if s.DataEnd() > s.BaseOffset { // Transactions get their markers even in the trash.
+			u.writtenMs = max(u.writtenMs, min(uploadedMs, s.MaxDataTimestampMs()))
+		}
+	}
+	return u
+}
+
+// deleteReplacedTopic handles a topic that must have been deleted, because a newer topic has its name. The deletion may
+// have been a mistake, or may have been undone, so the topic goes to the trash unless the lost cluster provably had
+// none.
+func (rb *rebuild) deleteReplacedTopic(uuid [16]byte) {
+	t := rb.topics[uuid]
+	if rb.in.ReplacedWindowMs > 0 && (rb.in.Base == nil || rb.featureLevel >= FeatureLevelUndelete) && !t.Mirrored() {
+		t.Mirror, t.Deletion = nil, &Deletion{DeletedMs: rb.in.TimeMs, ExpiresMs: rb.in.TimeMs + rb.in.ReplacedWindowMs}
+		rb.featureLevel = max(rb.featureLevel, FeatureLevelUndelete)
+		return
+	}
+	for _, id := range t.PartitionIDs {
+		rb.queues.enqueueAs(Reference{PartitionID: id, DeletedMs: max(rb.in.TimeMs, 1), InDoubt: true}, rb.partitions[id].Segments)
+		rb.keepAll(slices.DeleteFunc(rb.listedCandidates(rb.partitions[id]), func(s *candidate) bool { return s.Sealed() }))
+		rb.keepAll(rb.found[id])
+		delete(rb.partitions, id)
+		delete(rb.found, id)
+	}
+	delete(rb.topics, uuid)
+	rb.result.Replaced = append(rb.result.Replaced, t.Name)
+}
+
+// redoRestores repeats the restores that the backup has missed. Such a topic would otherwise expire from the trash,
+// together with the records that it has received since. A topic whose place it takes goes to the trash instead, so a
+// wrong guess deletes nothing that the operator cannot restore.
+func (rb *rebuild) redoRestores(v *View) {
+	terms := make(map[uint32]uint64) // The Raft groups of a recovered cluster start over.
+	for number := range v.NumShards() {
+		terms[number] = 0
+	}
+	for _, t := range slices.Collect(v.Trash()) {
+		if !rb.wasRestored(v, t) {
+			continue
+		}
+		c := &metav1.UndeleteTopic{Uuid: t.UUID[:], RestoreId: t.RestoreID, Name: rb.uses[t.UUID].name, Terms: terms}
+		if successor, taken := v.Topic(c.GetName()); taken {
+			if c.Replace = successor.DeleteCommand(rb.in.TimeMs); rb.in.ReplacedWindowMs > 0 {
+				c.Replace.ExpiresMs = rb.in.TimeMs + rb.in.ReplacedWindowMs
+			}
+		}
+		// If the successor must not be deleted, the topic stays in the trash.
+		if next := *v; (&mutation{View: &next, result: &metav1.Result{}}).undeleteTopic(c) == nil {
+			*v, rb.result.Restored = next, append(rb.result.Restored, c.GetName())
+		}
+	}
+	rb.result.Restored = slices.Compact(slices.Sorted(slices.Values(rb.result.Restored)))
+}
+
+// wasRestored reports whether the objects of a trashed topic show that it was live after its deletion, and after the
+// topic that has its name.
+func (rb *rebuild) wasRestored(v *View, t *Topic) bool {
+	use, used := rb.uses[t.UUID]
+	if !used {
+		return false
+	}
+	renamed := use.name != t.Name
+	if known, ok := rb.base.StoredTopic(t.UUID); ok && known.Trashed() {
+		deletedMs := known.Deletion.DeletedMs
+		if use.uploadedMs <= deletedMs || !renamed && use.writtenMs <= deletedMs+lateWriteMs {
+			return false
+		}
+	}
+	successor, taken := v.Topic(use.name)
+	if !taken {
+		return true
+	}
+	activeMs := successor.CreatedMs
+	for p := range v.PartitionsOf(successor) {
+		if n := len(p.Segments); n > 0 {
+			_, uploadedMs := p.Segments[n-1].UploadTimes()
+			activeMs = max(activeMs, uploadedMs)
+		}
+	}
+	return use.writtenMs > activeMs
+}

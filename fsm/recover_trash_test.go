@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
+)
+
+// objectAt returns the name of an object that was written at the given time.
+func objectAt(ms int64) string { return "C1/00/0/" + ulid.MustNew(uint64(ms), nil).String() + ".seg" }
+
+// uploadAt uploads the next ten records of a topic's first partition. They have the timestamp writtenMs.
+func (p *lostCluster) uploadAt(topic string, writtenMs, uploadedMs int64) {
+	p.tb.Helper()
+	base := partitionOf(p.tb, p.state.View(), topic, 0).NextBase()
+	e, shard := p.put(objectAt(uploadedMs), topic, 0, base, base+10)
+	e.MaxTimestampMs = writtenMs
+	p.mustApply(commit(objectAt(uploadedMs), shard, e))
+}
+
+func TestRecoveryReportsLossesInTheTrash(t *testing.T) {
+	p := newLostCluster(t)
+	p.mustApply(setLevel(FeatureLevelUndelete))
+	p.create("orders", 1)
+	p.upload("a", "orders", 0, 0, 10)
+	p.trash(1)
+	p.lose("a")
+	_, report := p.runRecovery(p.state.View())
+	require.EqualValues(t, 10, report.LostRecords())
+	require.Equal(t, []string{"a"}, report.Missing())
+}
+
+func TestRecoveryRedoesARestore(t *testing.T) {
+	const laterMs = trashedMs + 2*lateWriteMs
+	for _, name := range []string{"jobs", "renamed"} {
+		for _, backup := range []string{"none", "live", "trashed", "recreated"} {
+			t.Run(name+"/"+backup, func(t *testing.T) {
+				p := newQueueCluster(t)
+				p.mustApply(setLevel(FeatureLevelUndelete))
+				p.uploadAt("jobs", 1, 2)
+				backups := map[string]*View{"live": p.state.View()}
+				p.trash(1)
+				backups["trashed"] = p.state.View()
+				p.create("jobs", 1)
+				p.uploadAt("jobs", laterMs, laterMs+1)
+				backups["recreated"] = p.state.View()
+				p.mustApply(p.undelete(name))
+				p.uploadAt(name, laterMs+2, laterMs+3)
+
+				v, report := p.runRecovery(backups[backup])
+				restored, successor := storedTopic(v, 1), storedTopic(v, p.topics)
+				require.False(t, restored.Trashed())
+				require.EqualValues(t, 20, partitionOf(t, v, name, 0).UploadedEnd)
+				require.Equal(t, name == "jobs", successor.Trashed())
+				if successor.Trashed() {
+					require.Greater(t, restored.Incarnation(), successor.Incarnation())
+				}
+				if p.state.view = v; backup != "none" {
+					require.Equal(t, []string{name}, report.Restored)
+					require.EqualValues(t, 5, p.queueStart(1).Offset)
+				}
+			})
+		}
+	}
+}
+
+// A deleted topic uploads its pending records, even after its successor's.
+func TestLateUploadDoesNotRestoreATopic(t *testing.T) {
+	for _, backup := range []string{"none", "live", "trashed"} {
+		for _, recreated := range []bool{true, false} {
+			if !recreated && backup != "trashed" {
+				continue // Nothing would show the deletion.
+			}
+			p := newLostCluster(t)
+			p.mustApply(setLevel(FeatureLevelUndelete))
+			p.create("orders", 1)
+			e, _ := p.put(objectAt(trashedMs+2*lateWriteMs), "orders", 0, 0, 10)
+			e.MaxTimestampMs = trashedMs + 1
+			backups := map[string]*View{"live": p.state.View()}
+			p.trash(1)
+			if backups["trashed"] = p.state.View(); recreated {
+				p.create("orders", 1)
+				p.uploadAt("orders", trashedMs+2, trashedMs+3)
+			}
+			v, _ := p.runRecovery(backups[backup])
+			require.True(t, storedTopic(v, 1).Trashed(), backup)
+		}
+	}
+}
