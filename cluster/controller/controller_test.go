@@ -165,7 +165,7 @@ func (p *fakePeer) GetReplica(_ context.Context, req *nodev1.GetReplicaRequest, 
 		res.AppliedIndex, res.LastIndex = 10, 10
 	}
 	if g.Leader == res.GetReplicaId() && p.f.sim.hasMajority(groupOf(req.GetGroup())) {
-		res.State, res.ConfigurationIndex = "Leader", g.Index
+		res.State, res.ConfigurationIndex, res.ConfigurationCurrent = "Leader", g.Index, !g.Outdated
 	}
 	return res, nil
 }

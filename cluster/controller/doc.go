@@ -9,10 +9,10 @@
 // moves, evens out the slots, cancels moves that are stuck, and shrinks the cluster to one node. The shards carry out the
 // moves, and a draining shard retires itself.
 //
-// The metadata lists the desired replicas of a shard, and the Raft configuration lists the actual ones. The controller
-// first changes the desired replicas, and then updates the configuration one server at a time: a replica is added as a
-// non-voter, catches up, and is promoted. Each change is conditional on the observed configuration index. The
-// controller does not change a Raft group whose leader is unresponsive.
+// The metadata lists the desired replicas of a shard, and the Raft configuration lists the actual ones. A new replica
+// first becomes desired. It is then added as a non-voter, catches up, and is promoted. An old replica leaves the
+// configuration first, and the desired replicas last. Each change of the configuration affects one server, and is
+// conditional on the observed index. The controller does not change a Raft group whose leader is unresponsive.
 //
 // Controller repeatedly observes the cluster, plans actions and executes them. The planner is a pure function of the
 // metadata and the observation. The controller keeps no state that has to survive a leader change.

@@ -32,6 +32,8 @@ type Group struct {
 	// Index is the index of the configuration. Membership changes are conditional on it.
 	Index   uint64
 	Servers []Server
+	// Outdated is set if the leader's log may hold a newer configuration, as during a change or after a restart.
+	Outdated bool
 	// LedFor is how long the controller has observed the same leader.
 	LedFor time.Duration
 }

@@ -181,7 +181,7 @@ func (ob *observer) observeGroup(ctx context.Context, view *fsm.View, o *Observa
 	if leader == nil {
 		return nil
 	}
-	g := &Group{Leader: leader.ReplicaID, Index: leader.ConfigurationIndex}
+	g := &Group{Leader: leader.ReplicaID, Index: leader.ConfigurationIndex, Outdated: !leader.ConfigurationCurrent}
 	var toCheck []string
 	for _, s := range leader.Servers {
 		g.Servers = append(g.Servers, Server{ReplicaID: s.ReplicaID, Voter: s.Voter, Lagging: leader.Lags(s.ReplicaID)})

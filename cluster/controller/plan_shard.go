@@ -61,8 +61,8 @@ func (p *planner) newReplica(nodeID string) *metav1.Replica {
 	}
 }
 
-// planShard plans one step for a shard. It changes the desired replicas only after the Raft configuration has caught up
-// with them.
+// planShard plans one step for a shard. A replica is desired before the Raft group adds it, and until the group has
+// removed it.
 func (p *planner) planShard(s *fsm.Shard) {
 	id := GroupID(s.Number)
 	if p.busy[id] {
@@ -76,7 +76,7 @@ func (p *planner) planShard(s *fsm.Shard) {
 	if !g.Known() {
 		return
 	}
-	if p.moveLeaderOffLeavingNode(s, g) || p.reconcileConfiguration(s, g) || p.busy[id] {
+	if p.moveLeaderOffLeavingNode(s, g) || p.unlistRemovedReplica(s, g) || p.reconcileConfiguration(s, g) || p.busy[id] {
 		return
 	}
 	if !p.addDesiredReplicas(s) {
@@ -191,38 +191,71 @@ func (p *planner) proposeReplicas(s *fsm.Shard, replicas []*metav1.Replica) {
 	p.add(GroupID(s.Number), &Propose{Command: fsm.NewCommand(&metav1.SetShardReplicas{Shard: s.Number, Replicas: replicas, Version: s.Version})})
 }
 
-// removeDesiredReplica removes one desired replica: an unhealthy replica that has been replaced, or a surplus one.
-func (p *planner) removeDesiredReplica(s *fsm.Shard, g *Group) {
-	var healthyVoters []*metav1.Replica
-	var unhealthy []*metav1.Replica
+// unlist reduces a shard's desired replicas to those in keep, after the Raft group has removed the others. The order
+// matters because a node does not restart a replica that is no longer desired, and the group may need it for a quorum.
+func (p *planner) unlist(s *fsm.Shard, keep []*metav1.Replica) {
+	if id := GroupID(s.Number); p.observed.group(id).Outdated {
+		p.busy[id] = true // The replicas may be members of a newer configuration.
+		return
+	}
+	p.proposeReplicas(s, keep)
+}
+
+// retainedReplicas returns the desired replicas that are voters, and for which shouldKeep is true.
+func (p *planner) retainedReplicas(s *fsm.Shard, g *Group) []*metav1.Replica {
+	return slices.DeleteFunc(slices.Clone(s.Replicas), func(r *metav1.Replica) bool {
+		srv, _ := g.server(r.GetReplicaId())
+		return !srv.Voter || !p.shouldKeep(r)
+	})
+}
+
+// isReplaced reports whether a replica should go, and the shard has enough voters without it.
+func (p *planner) isReplaced(r *metav1.Replica, retained []*metav1.Replica) bool {
+	return !p.shouldKeep(r) && len(retained) >= min(fsm.ReplicationFactor, countMembers(p.view))
+}
+
+// unlistRemovedReplica completes the work of removeDesiredReplica, and reports whether there is any.
+//
+// A replica that the Raft group has removed looks like one that it has yet to add. The two need not be told apart,
+// because a new replica is not worth adding either if it would be the next one to be removed.
+func (p *planner) unlistRemovedReplica(s *fsm.Shard, g *Group) bool {
+	retained := p.retainedReplicas(s, g)
 	for _, r := range s.Replicas {
-		srv, inConfiguration := g.server(r.GetReplicaId())
-		switch {
-		case isLost(r) && (!inConfiguration || !srv.Voter):
-			p.proposeReplicas(s, without(s.Replicas, r)) // The replica is not a voter, so the quorum is unaffected.
+		if _, member := g.server(r.GetReplicaId()); member || isLost(r) {
+			continue
+		}
+		surplus := len(retained) >= fsm.ReplicationFactor && p.replicaToRemove(append(slices.Clip(retained), r), g) == r
+		if surplus || p.isReplaced(r, retained) {
+			p.load[r.GetNodeId()]--
+			p.unlist(s, without(s.Replicas, r))
+			return true
+		}
+	}
+	return false
+}
+
+// removeDesiredReplica starts to remove one desired replica: an unhealthy replica that has been replaced, or a surplus
+// one. It stays desired until the Raft group has removed it.
+func (p *planner) removeDesiredReplica(s *fsm.Shard, g *Group) {
+	for _, r := range s.Replicas {
+		if srv, _ := g.server(r.GetReplicaId()); isLost(r) && !srv.Voter {
+			p.proposeReplicas(s, without(s.Replicas, r)) // The replica never runs again, so no quorum can depend on it.
 			return
-		case !p.shouldKeep(r):
-			unhealthy = append(unhealthy, r)
-		case inConfiguration && srv.Voter:
-			healthyVoters = append(healthyVoters, r)
 		}
 	}
-	want := min(fsm.ReplicationFactor, countMembers(p.view))
-	if len(unhealthy) > 0 && len(healthyVoters) >= want {
-		if g.majorityWithout(unhealthy[0].GetReplicaId(), p.healthyVoter(s)) {
-			p.proposeReplicas(s, without(s.Replicas, unhealthy[0]))
-		}
+	retained := p.retainedReplicas(s, g)
+	var r *metav1.Replica
+	switch i := slices.IndexFunc(s.Replicas, func(r *metav1.Replica) bool { return p.isReplaced(r, retained) }); {
+	case i >= 0:
+		r = s.Replicas[i]
+	case len(retained) > fsm.ReplicationFactor:
+		r = p.replicaToRemove(retained, g)
+	default:
 		return
 	}
-	if len(unhealthy) > 0 || len(healthyVoters) <= fsm.ReplicationFactor {
-		return
+	if srv, member := g.server(r.GetReplicaId()); member && p.remove(GroupID(s.Number), srv, p.healthyVoter(s)) && !isLost(r) {
+		p.load[r.GetNodeId()]--
 	}
-	r := p.replicaToRemove(healthyVoters, g)
-	if !g.majorityWithout(r.GetReplicaId(), p.healthyVoter(s)) {
-		return
-	}
-	p.load[r.GetNodeId()]--
-	p.proposeReplicas(s, without(s.Replicas, r))
 }
 
 // replicaToRemove chooses a surplus replica. In order of priority, it prefers a node that is down, the zone with the

@@ -106,9 +106,6 @@ func (p *planner) gatherShard(s *fsm.Shard, target *fsm.Node) bool {
 }
 
 // reduceShard plans the next step toward a shard that has only its leader, and reports whether there is work left.
-//
-// Unlike any other change, it updates the desired replicas last. A node does not restart a replica that is no longer
-// desired, and a group with two voters would then never regain its quorum.
 func (p *planner) reduceShard(s *fsm.Shard) bool {
 	id := GroupID(s.Number)
 	g := p.observed.group(id)
@@ -119,7 +116,7 @@ func (p *planner) reduceShard(s *fsm.Shard) bool {
 	case len(g.Servers) > 1:
 		p.removeFollower(id, g.Servers, p.healthyVoter(s))
 	case len(s.Replicas) > 1:
-		p.proposeReplicas(s, []*metav1.Replica{leader})
+		p.unlist(s, []*metav1.Replica{leader})
 	default:
 		return false
 	}

@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -286,6 +287,49 @@ func TestDrain(t *testing.T) {
 	s.converge()
 	s.requireReplicated(3)
 	require.InDelta(t, 4.5, s.replicas()["n1"], 1)
+}
+
+// A node does not restart a replica that is no longer desired, so the Raft group must not depend on one.
+func TestReplicaLeavesTheRaftGroupFirst(t *testing.T) {
+	for name, start := range map[string]func(s *sim){
+		"drain":        func(s *sim) { s.setState("n2", draining) },
+		"decommission": func(s *sim) { s.setState("n2", decommissioning) },
+		"replacement":  func(s *sim) { s.down["n2"] = time.Hour },
+		"new zone":     func(s *sim) { s.join("n5:c") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := boot(t, 1, "n1:a", "n2:a", "n3:b")
+			s.join("n4:a")
+			s.converge()
+			old := replicaOn(s, 0, "n2")
+			start(s)
+			steps := slices.DeleteFunc(s.converge(), func(step string) bool { return !strings.Contains(step, "shard 0") })
+			require.Len(t, steps, 5, "the removed replica must not be added again")
+			require.Equal(t, "shard 0: remove "+old, steps[3])
+			require.NotContains(t, steps[4], old)
+			s.requireReplicated(3)
+		})
+	}
+}
+
+// A restarted leader replays older configurations, which may lack a voter.
+func TestOutdatedConfigurationUnlistsNoReplica(t *testing.T) {
+	s := boot(t, 1, "n1", "n2", "n3")
+	s.join("n4")
+	s.setState("n2", draining)
+	old := replicaOn(s, 0, "n2")
+	for i := 0; replicaOn(s, 0, "n2") != ""; i++ {
+		require.Less(t, i, 100)
+		s.step()
+	}
+	s.groups[0].Outdated = true
+	s.converge()
+	sh, _ := s.view().Shard(0)
+	_, listed := sh.Replica(old)
+	require.True(t, listed)
+	s.groups[0].Outdated = false
+	s.converge()
+	s.requireReplicated(3)
 }
 
 // Leadership moves off a draining node before any of its replicas is removed.

@@ -226,6 +226,7 @@ func (s *sim) step() bool {
 		s.steps = append(s.steps, a.String())
 		switch a := a.(type) {
 		case *Propose:
+			s.requireVotersStayListed(a.Command.GetSetShardReplicas())
 			s.apply(a.Command)
 			delete(s.moveAge, a.Command.GetCancelMove().GetMove())
 		case *ChangeMembership:
@@ -243,6 +244,20 @@ func (s *sim) step() bool {
 		}
 	}
 	return len(actions) > 0
+}
+
+// requireVotersStayListed checks that a command, which may be nil, drops no voter that its node could still restart.
+func (s *sim) requireVotersStayListed(c *metav1.SetShardReplicas) {
+	s.t.Helper()
+	if c == nil {
+		return
+	}
+	shard, _ := s.view().Shard(c.GetShard())
+	for _, v := range s.groups[GroupID(c.GetShard())].voters() {
+		r, listed := shard.Replica(v.ReplicaID)
+		stays := slices.ContainsFunc(c.GetReplicas(), func(r *metav1.Replica) bool { return r.GetReplicaId() == v.ReplicaID })
+		require.True(s.t, stays || !listed || isLost(r), "voter %s of shard %d is no longer desired", v.ReplicaID, c.GetShard())
+	}
 }
 
 func (s *sim) change(a *ChangeMembership) {
