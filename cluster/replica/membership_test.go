@@ -108,6 +108,55 @@ func TestVoterThatMissedAPromotionElectsTheNewVoter(t *testing.T) {
 	}
 }
 
+// The leader fails while it reaches only the voter that it removes. The others need that voter's vote, and it would
+// reject them if it had the entry.
+func TestLeaderFailsDuringARemoval(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		voters int
+		// reconnects makes the leader send the removal outside a pipeline.
+		reconnects bool
+	}{
+		"one of four voters":      {4, false},
+		"one of three voters":     {3, false},
+		"a voter that reconnects": {4, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newStableGroup(1 << 20)
+				g.network = newProxyNetwork(t, g)
+				members := g.grow(t, tc.voters, WAL)
+				apply(t, members, "a")
+				l := leader(t, members)
+				alive := without(members, l)
+				removed, others := alive[0], alive[1:]
+				for _, m := range alive {
+					requireEntries(t, m, "a")
+				}
+				if tc.reconnects {
+					g.network.isolate(removed)
+					<-time.After(2 * g.heartbeat) // The pipeline fails, and the leader retries a single request.
+				}
+				for _, m := range others {
+					g.network.isolate(m)
+				}
+				last := l.replica.Raft().LastIndex()
+				removal := l.replica.Raft().RemoveServer(raft.ServerID(removed.id), 0, 0)
+				g.network.heal(removed)
+				require.ErrorIs(t, removal.Error(), raft.ErrLeadershipLost)
+				require.Equal(t, last+1, l.replica.Raft().LastIndex())
+				l.close()
+				for _, m := range others {
+					g.network.heal(m)
+				}
+
+				apply(t, alive, "b")
+				requireEntries(t, removed, "a", "b")
+			})
+		})
+	}
+}
+
 // A replica that has missed its own removal keeps campaigning. It must neither win nor raise the term, even while the
 // others have no leader.
 func TestRemovedReplicaIsNotElected(t *testing.T) {

@@ -93,6 +93,10 @@ func (r *RaftTransport) appendOnce(id raft.ServerID, target raft.ServerAddress, 
 	if args.Entries, rest = splitEntries(args.Entries, conn.appendBytes); len(rest) == 0 {
 		r.addBacklog(args, r.backlogEnd(args), conn.appendBytes)
 	}
+	if err := r.withholdRemoval(id, args); err != nil {
+		_ = conn.Close()
+		return rest, err
+	}
 	start := time.Now()
 	if err = conn.writeRequest(args); err == nil {
 		err = conn.readResponse(resp, start.Add(rpcTimeout))

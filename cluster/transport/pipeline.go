@@ -75,6 +75,9 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		first, rest := splitEntries(part.Entries, int(p.appendBytes.Load()))
 		sent := part
 		sent.Entries = first
+		if err := p.owner.withholdRemoval(p.follower, &sent); err != nil {
+			return nil, err
+		}
 		p.owner.raiseCommitIndex(&sent)
 		c := p.newCall(&sent, resp)
 		if err := p.send(c); err != nil {
