@@ -82,6 +82,8 @@ type Assessor struct {
 	// busy holds the causes that the node's own work imitates.
 	busy      Causes
 	inherited inheritance
+	// precedents holds, by the sign of a load, what the node's link and disk have carried before they became slow.
+	precedents [signCount]precedent
 	// cpuCapacity is the last Sample.CPUCapacity.
 	cpuCapacity uint32
 	// crashes holds the restarts after a crash, until a peer has been compared with them.
@@ -139,6 +141,7 @@ func (a *Assessor) confirmEvident(s Sample, peers []Peer) (evident Causes) {
 func (a *Assessor) compare(peers []Peer) {
 	witnesses := slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Figures == Figures{} })
 	a.inherit(peers)
+	a.recordPrecedents()
 	a.busy = a.busyCauses(peers, witnesses)
 	for _, r := range rules {
 		a.judge(r, witnesses)

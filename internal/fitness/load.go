@@ -12,9 +12,12 @@ import (
 // rule names the kinds of load that can cause its delay. If such a load is heavy, the delay is a fault only if a peer
 // carries at least as much without that delay. Otherwise the node is busy, which is announced but moves nothing.
 //
-// The comparison can err, for example if a peer carries as many bytes for fewer clients. If a node's work has grown
-// just when a peer became slow or stopped being slow, the node therefore assumes that it has inherited that peer's
-// work, and skips the comparison for as long as it is slow. The work thus moves at most once.
+// No peer matches the node that works most, so its own past counts as another peer. If its link or its disk has just
+// carried as much work without the delay, the device has changed and not the work.
+//
+// The comparison can err, for example if a peer or the past had as many bytes for fewer clients. If a node's work has
+// grown just when a peer became slow or stopped being slow, the node therefore assumes that it has inherited that
+// peer's work, and skips the comparison for as long as it is slow. The work thus moves at most once.
 
 // heavyLoad holds, for each sign that measures work, the least value that can explain a delay. A device that less work
 // saturates is too slow for a leader.
@@ -88,9 +91,43 @@ func (a *Assessor) inherit(peers []Peer) {
 	h.slowCommits = a.history[Commit].repeated() >= a.limits[Commit] && (h.slowCommits || yielded)
 }
 
-// includes reports whether a load has grown by more than a quarter since a peer's work may have come here.
+// includes reports whether a load has grown since a peer's work may have come here.
 func (h *inheritance) includes(load Sign, now uint32) bool {
-	return h.ticksLeft > 0 && now > h.before[load]+h.before[load]/4
+	return h.ticksLeft > 0 && hasGrown(h.before[load], now)
+}
+
+// hasGrown reports whether a load has grown by more than a quarter. A smaller change may be noise.
+func hasGrown(before, now uint32) bool { return now > before+before/4 }
+
+// devices holds the causes for which a node's past can match its work. The cost of a byte is about constant for a link
+// or a disk, whereas a container's CPU limit can change, and a commit also depends on the followers.
+const devices Causes = 1<<Network | 1<<DiskSlow
+
+// precedent is a load that a device has carried for some time without being slow, and its delay under that load.
+type precedent struct{ load, delay uint32 }
+
+// recordPrecedents updates the precedents of the devices that are not slow.
+//
+// A node that has yielded has little work, and a fault that shows only under load returns with its leaderships. During
+// a recovery, it therefore keeps the higher precedent.
+func (a *Assessor) recordPrecedents() {
+	for _, r := range rules {
+		delay := a.history[r.sign].pessimistic()
+		if !devices.Has(r.cause) || delay == 0 || delay >= a.limits[r.sign] {
+			continue
+		}
+		for _, load := range r.loads {
+			if usual := a.history[load].usual(); usual >= a.precedents[load].load || !a.recovery.from.Has(r.cause) {
+				a.precedents[load] = precedent{usual, delay}
+			}
+		}
+	}
+}
+
+// matches reports whether the device has carried about as much work with a far shorter delay. The margin excludes a
+// queue that has been growing with the work.
+func (p precedent) matches(load, delay uint32) bool {
+	return !hasGrown(p.load, load) && delay >= margin*p.delay
 }
 
 // busyCauses returns the faults that the node would appear to have, but that its own work explains.
@@ -102,9 +139,9 @@ func (a *Assessor) busyCauses(peers, witnesses []Peer) (busy Causes) {
 	for _, r := range rules {
 		switch {
 		case !a.isSlow(r) || a.faults.Has(r.cause):
-		case a.workExplains(r.sign, r.loads, witnesses):
+		case a.workExplains(r, r.loads, witnesses):
 			busy |= Of(r.cause)
-		case saturated && delays.Has(r.cause) && a.workExplains(r.sign, []Sign{CPUTime}, witnesses):
+		case saturated && delays.Has(r.cause) && a.workExplains(r, []Sign{CPUTime}, witnesses):
 			busy |= Of(Starved) // Every delay includes the wait for a CPU.
 		}
 	}
@@ -113,16 +150,17 @@ func (a *Assessor) busyCauses(peers, witnesses []Peer) (busy Causes) {
 
 func (a *Assessor) isSlow(r rule) bool { return a.history[r.sign].repeated() >= a.limits[r.sign] }
 
-// workExplains reports whether one of the loads can be the reason for a delay.
-func (a *Assessor) workExplains(delay Sign, loads []Sign, witnesses []Peer) bool {
+// workExplains reports whether one of the loads can be the reason for the delay of a rule.
+func (a *Assessor) workExplains(r rule, loads []Sign, witnesses []Peer) bool {
 	return slices.ContainsFunc(loads, func(load Sign) bool {
 		own, heavy := a.history[load].repeated(), heavyLoad[load]
 		if load == CPUTime { // A process that is paused while it uses a small share of its CPUs has lost them to another.
 			heavy = max(heavy, a.cpuCapacity/margin)
 		}
 		matched := slices.ContainsFunc(witnesses, func(p Peer) bool {
-			return p.Figures[load] >= own && p.Figures[delay] < a.limits[delay]
+			return p.Figures[load] >= own && p.Figures[r.sign] < a.limits[r.sign]
 		})
+		matched = matched || devices.Has(r.cause) && a.precedents[load].matches(own, a.history[r.sign].repeated())
 		return own >= heavy && !matched || own >= heavy/margin && a.inherited.includes(load, own)
 	})
 }

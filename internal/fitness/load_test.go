@@ -58,6 +58,76 @@ func TestLoadHidesNoFault(t *testing.T) {
 	}
 }
 
+// deviceFaults holds the work of a node whose peers are idle, and what it measures once its device has a fault.
+var deviceFaults = map[string]struct {
+	work, sick Figures
+	cause      Cause
+}{
+	"the link adds a delay":      {Figures{SentKiB: 12_000}, Figures{SentKiB: 12_000, BestLink: 600, WorstLink: 600, Commit: 600}, Network},
+	"the link becomes narrow":    {Figures{SentKiB: 12_000}, Figures{SentKiB: 1200, BestLink: 300, WorstLink: 300, Commit: 900}, Network},
+	"the work varies a little":   {Figures{ReceivedKiB: 9000}, Figures{ReceivedKiB: 10_000, BestLink: 300, WorstLink: 300}, Network},
+	"each fsync takes longer":    {Figures{DiskKiB: 50_000}, Figures{DiskKiB: 50_000, DiskWrite: 300, Commit: 300}, DiskSlow},
+	"the disk carries much less": {Figures{DiskKiB: 50_000, LedKiB: 50_000}, Figures{DiskKiB: 8000, LedKiB: 8000, DiskWrite: 300}, DiskSlow},
+}
+
+func TestFaultOfTheNodeThatWorksMostIsNoLoad(t *testing.T) {
+	for name, c := range deviceFaults {
+		t.Run(name, func(t *testing.T) {
+			m := newModel()
+			m.run(historyTicks, only(0, Sample{Figures: c.work}))
+			m.run(7, only(0, Sample{Figures: c.sick}))
+			require.Equal(t, Of(c.cause), m.states[0].Faults)
+			require.Zero(t, m.states[0].Busy)
+
+			// The fault shows only under load, so the node recovers while another one has its work.
+			m.run(2*historyTicks, only(1, Sample{Figures: c.work}))
+			require.Equal(t, OnTrial, m.states[0].Phase)
+			m.run(7, only(0, Sample{Figures: c.sick}))
+			require.Equal(t, Of(c.cause), m.states[0].Faults)
+			require.Equal(t, [3]Causes{Of(c.cause)}, m.blamed)
+		})
+	}
+}
+
+func TestEarlierWorkMakesNoLoadAFault(t *testing.T) {
+	full := only(0, Sample{Figures: overloads["consumers fill the link"].Figures})
+	sending := func(kiB, delay uint32) func(int) Sample {
+		return only(0, Sample{Figures: Figures{SentKiB: kiB, BestLink: delay, WorstLink: delay}})
+	}
+	for name, before := range map[string]func(m *model){
+		"less work":     func(m *model) { m.run(historyTicks, sending(9000, 1)) },
+		"a short burst": func(m *model) { m.run(recentTicks, sending(12_000, 1)) },
+		"long ago":      func(m *model) { m.run(historyTicks, sending(12_000, 1)); m.run(historyTicks, healthy) },
+		"a short queue": func(m *model) { m.run(historyTicks, sending(12_000, 150)) },
+		"a queue that comes and goes": func(m *model) {
+			for range 10 {
+				m.run(recentCount, full)
+				m.run(recentTicks, sending(12_000, 1))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newModel()
+			before(m)
+			m.run(60, full)
+			require.Zero(t, m.blamed)
+			require.Equal(t, Of(Network), m.states[0].Busy)
+		})
+	}
+}
+
+// More consumers add a queue to a link that was already full, which looks like a fault.
+func TestLoadThatResemblesAFaultMovesOnce(t *testing.T) {
+	m, full := newModel(), Sample{Figures: overloads["consumers fill the link"].Figures}
+	m.run(historyTicks, only(0, Sample{Figures: Figures{SentKiB: 12_000}}))
+	m.run(8, only(0, full))
+	m.run(600, only(1, full))
+	m.run(600, only(0, full)) // An operator moves the work back.
+	require.Equal(t, [3]Causes{Of(Network)}, m.blamed)
+	require.Equal(t, Of(Network), m.states[0].Busy)
+	require.True(t, m.states[0].Fit(), "%+v", m.states[0])
+}
+
 // As a cluster's traffic grows, one link is full first. Moving its leaders would fill the others too.
 func TestFullLinkBesideNearlyFullOnesIsNoFault(t *testing.T) {
 	for full := uint32(1000); full < 1_000_000; full += full / 7 {
