@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -81,7 +81,7 @@ type topicRequest struct {
 func (a *Topics) newTopicRequest(topics int, options TopicOptions) *topicRequest {
 	return &topicRequest{
 		a: a, TopicFinder: a.locator.NewTopicFinder(), TopicOptions: options, results: make([]locate.TopicResult, topics),
-		reserve: a.auth.ReservePartitions, nowMs: sync.OnceValue(func() int64 { return time.Now().UnixMilli() }),
+		reserve: a.auth.ReservePartitions, nowMs: sync.OnceValue(func() int64 { return clustertime.Latest().UnixMilli() }),
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/slots"
@@ -27,7 +27,7 @@ func (a *Topics) describeRestore(ctx context.Context, plan *restorePlan) (*strea
 	defer cancel()
 	res := &streamhousev1.UndeleteTopicResponse{
 		Name: plan.restored.Name, MissingSubjects: missingSubjects(plan),
-		ExpiringOffsets: controller.ExpiredOffsets(plan.view, plan.restored, time.Now()),
+		ExpiringOffsets: controller.ExpiredOffsets(plan.view, plan.restored, clustertime.Now()),
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { res.Topic = a.describeTrashed(ctx, []*fsm.Topic{plan.trashed})[0] })

@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/clients"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -188,7 +189,7 @@ func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Writ
 	}
 	for _, batch := range batches {
 		if w.Rules != shard.NativeRules {
-			if err := b.planKafkaBatch(ctx, planned, ref, batch, time.Now().UnixMilli()); err != nil {
+			if err := b.planKafkaBatch(ctx, planned, ref, batch, clustertime.Now().UnixMilli()); err != nil {
 				return err
 			}
 			continue
@@ -206,7 +207,7 @@ func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Writ
 				return err
 			}
 		}
-		if err := planned.add(ref, batch, stats, time.Now().UnixMilli()); err != nil {
+		if err := planned.add(ref, batch, stats, clustertime.Now().UnixMilli()); err != nil {
 			return err
 		}
 	}
@@ -329,7 +330,7 @@ func (b *Broker) buildBatch(ctx context.Context, planned *plannedWrite, ref loca
 			return err
 		}
 	}
-	return planned.add(ref, batch, stats, time.Now().UnixMilli())
+	return planned.add(ref, batch, stats, clustertime.Now().UnixMilli())
 }
 
 // checkRecord validates a record for a topic with the given size limit and policy, and returns its size.

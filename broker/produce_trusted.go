@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -33,7 +33,7 @@ func (b *Broker) RewriteTrusted(ctx context.Context, ref locate.PartitionRef, re
 }
 
 func (b *Broker) writeTrusted(ctx context.Context, ref locate.PartitionRef, records []record.Record, again bool) error {
-	nowMs := time.Now().UnixMilli()
+	nowMs := clustertime.Now().UnixMilli()
 	limit, compacted := b.maxRecordBytes(ref.Topic)+TrustedOverheadBytes, ref.Topic.EffectiveConfig().Compacted
 	if again { // The limit may have been lowered since.
 		limit = math.MaxInt32
@@ -73,7 +73,7 @@ func (b *Broker) WriteRedriven(ctx context.Context, ref locate.PartitionRef, que
 	if err := b.auth.Authorize(ctx, access.Write, access.Topic(ref.Topic.Name)); err != nil {
 		return err
 	}
-	nowMs, config := time.Now().UnixMilli(), ref.Topic.EffectiveConfig()
+	nowMs, config := clustertime.Now().UnixMilli(), ref.Topic.EffectiveConfig()
 	planned := &plannedWrite{durable: true, batchEpoch: batchLeaderEpoch(b.meta.View()), client: auth.ClientRow(ctx)}
 	inspector := b.beginValidation(ctx, planned, ref.Topic)
 	stats := record.Stats{Records: int32(len(records)), OldestMs: math.MaxInt64}

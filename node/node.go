@@ -28,6 +28,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/peer"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/cluster/timesync"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -133,6 +134,7 @@ type Node struct {
 	kafkaServer    *kafka.Server   // nil without a Kafka listener
 	scrubber       *scrub.Scrubber
 	controller     *controller.Controller
+	clock          *timesync.Monitor
 	merger         *merge.Merger
 	sources        *source.Pool
 	copier         *copier.Copier

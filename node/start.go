@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/peer"
 	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/timesync"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
@@ -57,6 +58,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.awaitPortMap,
 		n.startCluster,
 		n.startMetadata,
+		n.startClock,
 		n.chooseMode,
 		n.newGuard,
 		n.startEvents,
@@ -340,6 +342,13 @@ func (n *Node) startMetadata(ctx context.Context, st *stack) error {
 	n.metadata.Store(n.group)
 	st.push("metadata loop", serve(ctx, "metadata", n.fatal, n.group.Run).stop)
 	n.member = bootstrap.NewMember(cfg, n.group)
+	return nil
+}
+
+// startClock starts to compare this node's clock with the others, before any component stores a time.
+func (n *Node) startClock(ctx context.Context, st *stack) error {
+	n.clock = timesync.New(timesync.Config{NodeID: n.cfg.NodeID, View: n.group.View, Peers: n.peers, Logger: n.log.With("logger", "node")})
+	st.push("clock", serve(ctx, "clock", n.fatal, n.clock.Run).stop)
 	return nil
 }
 

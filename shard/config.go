@@ -72,6 +72,9 @@ type Config struct {
 	Scheduler *upload.Scheduler
 	// CommitDelay is shared by the shards of the node. It may be nil.
 	CommitDelay *CommitDelay
+	// AwaitClock returns once the node has tried to learn the cluster's time. A new leader calls it before it dates an
+	// entry or an upload. It may be nil.
+	AwaitClock func(ctx context.Context)
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.
 	Groups GroupBackups
 	// GroupSource checks mirrored consumer groups at their source. It may be nil.

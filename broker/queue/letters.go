@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/deadletter"
 	"github.com/streamhouse/streamhouse/internal/duetime"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -116,7 +116,7 @@ func (s *Service) automaticPartition(ctx context.Context, view *fsm.View, jobs *
 	}
 	if _, exists := view.Topic(name); !exists {
 		id := uuid.New()
-		create := &metav1.CreateTopic{Name: name, Uuid: id[:], Partitions: 1, TimeMs: time.Now().UnixMilli()}
+		create := &metav1.CreateTopic{Name: name, Uuid: id[:], Partitions: 1, TimeMs: clustertime.Now().UnixMilli()}
 		if _, err := s.cfg.Commands.Propose(ctx, fsm.NewCommand(create)); err != nil && !hasReason(err, reason.TopicExists) {
 			return locate.PartitionRef{}, fmt.Errorf("create topic %q: %w", name, err)
 		}

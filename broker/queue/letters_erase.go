@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/deadletter"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -129,7 +130,7 @@ func (e *eraser) fatesOfBatch(ctx context.Context, b record.Batch) ([]fate, erro
 func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedRecord) ([]fate, error) {
 	fates := make([]fate, len(records))
 	compacted := make(map[int32]map[int64][]int) // the indexes of the letters, by the partition and the offset of their original
-	limitMs, nowMs := e.jobs.EffectiveConfig().WaitingRetentionMs(), time.Now().UnixMilli()
+	limitMs, nowMs := e.jobs.EffectiveConfig().WaitingRetentionMs(), clustertime.Now().UnixMilli()
 	retains := make(map[string]bool)
 	for i, r := range records {
 		l, isLetter := deadletter.Parse(r)
@@ -198,7 +199,7 @@ func (e *eraser) trim(ctx context.Context, ref locate.PartitionRef, until int64)
 	}
 	ctx, cancel = context.WithTimeout(ctx, routing.DefaultDeadline)
 	defer cancel()
-	trim := &metav1.TrimPartition{PartitionId: ref.Partition.ID, LogStartOffset: until, TimeMs: time.Now().UnixMilli()}
+	trim := &metav1.TrimPartition{PartitionId: ref.Partition.ID, LogStartOffset: until, TimeMs: clustertime.Now().UnixMilli()}
 	_, err := e.s.cfg.Commands.Propose(ctx, fsm.NewCommand(trim))
 	return err
 }

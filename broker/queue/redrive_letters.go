@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/deadletter"
 	"github.com/streamhouse/streamhouse/internal/duetime"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -259,7 +260,7 @@ func (s *Service) findOriginals(ctx context.Context, view *fsm.View, t *fsm.Topi
 
 // setDueTime leaves dueMs at 0 unless the record, which may be nil, has a well-formed due time.
 func (j *job) setDueTime(r *streamhousev1.ConsumedRecord) {
-	ms, ok := duetime.Parse(dueTimeOf(r), time.Now().UnixMilli())
+	ms, ok := duetime.Parse(dueTimeOf(r), clustertime.Now().UnixMilli())
 	if j.dueMs, j.malformed = 0, !ok; ok {
 		j.dueMs = ms
 	}
@@ -280,7 +281,7 @@ func isOriginal(view *fsm.View, ref locate.PartitionRef, j *job, r *streamhousev
 func (r *redrive) deliverTo(ctx context.Context, view *fsm.View, g *fsm.ShareGroup, t *fsm.Topic, jobs []*job) error {
 	var inPlace, toCopy []*job
 	cannotCopy := sync.OnceValue(func() error { return r.authorizeCopies(ctx, view, t) })
-	nowMs, limitMs := time.Now().UnixMilli(), t.EffectiveConfig().WaitingRetentionMs()
+	nowMs, limitMs := clustertime.Now().UnixMilli(), t.EffectiveConfig().WaitingRetentionMs()
 	for _, j := range jobs {
 		follows, err := r.mustFollow(ctx, view, g, t, j)
 		early := r.delays && j.dueMs > nowMs // A requeued record would be available at once, but a copy is scheduled.

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 )
 
@@ -132,7 +133,7 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *parti
 				start = max(start, offset)
 			}
 			return start
-		case storedMs-uploadedMs > maxClockDrift.Milliseconds():
+		case storedMs-uploadedMs > clustertime.Tolerance.Milliseconds():
 			// The uploader's clock was ahead. Every new leader starts the segment's age at 0 again, so the segment is also
 			// deleted together with a later one that is too old.
 		default:
@@ -144,8 +145,8 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *parti
 
 // applyRetention runs one round of retention, resuming after the partition at which the previous round stopped.
 func (c *Controller) applyRetention(ctx context.Context) {
-	now := time.Now()
-	if offset, jumped := c.clockJumped(now); jumped {
+	now := clustertime.Now()
+	if offset, jumped := c.cfg.Clock.Jumped(); jumped {
 		c.cfg.Logger.Warn("retention is paused because this node's clock jumped within the last hour", "clock_moved_by", offset.String())
 		return
 	}
@@ -156,7 +157,7 @@ func (c *Controller) applyRetention(ctx context.Context) {
 	trims := c.planTrims(ctx, view, now.UnixMilli())
 	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), &c.tombstoneTimes, now.UnixMilli(), c.cfg.ObjectGrace)
 	topics := expiredTopics(view, &c.deletionTimes, now.UnixMilli())
-	if len(trims)+len(expiries)+len(topics) > 0 && c.clockDiffersFromMajority(ctx) {
+	if len(trims)+len(expiries)+len(topics) > 0 && c.cfg.Clock.Differs(ctx) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock differs from the clocks of most other nodes", "time", now.String())
 		return
 	}

@@ -2,10 +2,10 @@ package grpc
 
 import (
 	"context"
-	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -87,7 +87,7 @@ func recordsFromProto(w *broker.Write, req *streamhousev1.ProduceBatchRequest) (
 		return reason.Invalid("records", "must not be empty")
 	}
 	w.Records = make([]record.Record, len(req.GetRecords()))
-	nowMs := time.Now().UnixMilli()
+	nowMs := clustertime.Now().UnixMilli()
 	for i, r := range req.GetRecords() {
 		out := &w.Records[i]
 		out.TimestampMs, out.Key, out.Value = nowMs, r.GetKey(), r.GetValue()

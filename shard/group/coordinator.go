@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
@@ -113,7 +114,7 @@ func (c *Coordinator) runSessions(ctx context.Context) {
 		_ = removals.Wait() // the goroutines return no errors
 		c.classic.Tick(ctx)
 		if time.Since(lastExpiry) >= min(c.retention/4, maxExpiryInterval) {
-			c.expireGroups(ctx, time.Now())
+			c.expireGroups(ctx, clustertime.Now())
 			lastExpiry = time.Now()
 		}
 	}
@@ -372,7 +373,7 @@ func (c *Coordinator) Groups(ctx context.Context, names []string) (groups []Name
 		}
 		for _, name := range names {
 			if g := r.groups[name]; g != nil {
-				groups = append(groups, NamedState{name, g.state(), r.latestChange(name, time.Now().UnixMilli())})
+				groups = append(groups, NamedState{name, g.state(), r.latestChange(name, clustertime.Now().UnixMilli())})
 			}
 		}
 	})
@@ -391,7 +392,7 @@ func (c *Coordinator) Progress() []Progress {
 
 // AppliedProgress returns the positions in this replica's applied state. Unlike Progress, it also works on a follower.
 func (c *Coordinator) AppliedProgress() (all []Progress) {
-	view, nowMs := c.view(), time.Now().UnixMilli()
+	view, nowMs := c.view(), clustertime.Now().UnixMilli()
 	c.log.Read(func(r *Registry) {
 		all = r.progress(func(g *groupEntry) map[uint64]bool {
 			if c.retention <= 0 || g.mirror.IsCopy() {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // A committed offset expires when it is old enough and no longer valid, which means that it is below the log start
@@ -209,9 +210,10 @@ func (c *Coordinator) expirable(selects func(*groupEntry) bool) (names []string)
 	return slices.DeleteFunc(names, func(name string) bool { _, skip := rebalancing[name]; return skip })
 }
 
-// expireGroups deletes expired offsets and groups.
+// expireGroups deletes expired offsets and groups. It waits while the time is in doubt, because a clock that is ahead
+// makes all of them look expired.
 func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
-	if c.retention <= 0 || c.checkFeatureLevel() != nil || c.log.Ready() != nil {
+	if c.retention <= 0 || !clustertime.Trusted() || c.checkFeatureLevel() != nil || c.log.Ready() != nil {
 		return
 	}
 	nowMs := now.UnixMilli()

@@ -13,6 +13,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -169,7 +170,7 @@ func (k *Keeper) finishSplit(ctx context.Context, footers map[string][]*metav1.S
 		case view.ProvesUnsealed(footers[name]):
 			tasks = append(tasks, task{name, func(ctx context.Context) error {
 				res, err := k.propose(ctx, fsm.NewCommand(&metav1.DropObjects{
-					Objects: []string{name}, OrphanSegments: footers[name], TimeMs: time.Now().UnixMilli(),
+					Objects: []string{name}, OrphanSegments: footers[name], TimeMs: clustertime.Now().UnixMilli(),
 				}))
 				k.countMarked(len(res.GetDropped()))
 				return err

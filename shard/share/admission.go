@@ -80,7 +80,7 @@ func (q *queue) admissibleLocked() bool { return q.draft.next < q.end && q.capac
 
 func (q *queue) newAdmissionLocked(wanted int) *admission {
 	a := &admission{
-		admissionRules: q.rulesLocked(), from: q.draft.next, to: q.draft.next, nowMs: q.now.UnixMilli(),
+		admissionRules: q.rulesLocked(), from: q.draft.next, to: q.draft.next, nowMs: q.nowMs,
 		inherited: q.inherited.From(q.draft.next), compactedFrom: math.MaxInt64, capacity: q.capacityLocked(), wanted: wanted,
 		manifest: q.manifest,
 	}

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
@@ -45,7 +46,9 @@ type queue struct {
 
 // conditions is what a queue has last seen of the clock, the metadata and the shard.
 type conditions struct {
+	// now is for timeouts, and nowMs is the same instant in the cluster's time, for the times that are stored.
 	now    time.Time
+	nowMs  int64
 	view   *fsm.View
 	config groupconfig.Share
 	// caughtUp is term.caughtUp from before the view was taken.
@@ -121,6 +124,7 @@ func (q *queue) doWith(d *draft, f func() error) error {
 func (q *queue) refreshLocked() error {
 	cfg := &q.term.cfg
 	q.now = time.Now()
+	q.nowMs = clustertime.At(q.now).UnixMilli()
 	highWatermark, lastStable, err := cfg.Partitions.Ends(q.key.PartitionID)
 	if err != nil || q.closed {
 		q.noteDeletionLocked()
@@ -159,7 +163,7 @@ func (q *queue) refreshLocked() error {
 	case d.failed:
 		return errNotReady
 	}
-	q.draft.reindex(q.now.UnixMilli())
+	q.draft.reindex(q.nowMs)
 	return nil
 }
 
@@ -178,7 +182,7 @@ func (q *queue) countSkippedLocked() {
 	switch d := q.draft; {
 	case d != nil && d.generation != q.saved.Generation:
 		skipped -= d.drops.Skipped
-	case q.loaded || skipped != q.saved.Drops.Total() || q.now.Sub(time.UnixMilli(q.saved.Drops.LastMs)) > taskTimeout:
+	case q.loaded || skipped != q.saved.Drops.Total() || q.nowMs-q.saved.Drops.LastMs > taskTimeout.Milliseconds():
 		return
 	}
 	q.term.cfg.Metrics.count(q.key.Group, &[numEvents]int64{eventSkipped: max(skipped, 0)})
@@ -198,7 +202,7 @@ func (q *queue) loadLocked() error {
 	if err != nil {
 		return fmt.Errorf("copy the state of queue %q: %w", q.key.Group, err)
 	}
-	p.reindex(q.now.UnixMilli())
+	p.reindex(q.nowMs)
 	q.draft = &draft{partition: p, timers: make(map[uint64]*lockTimer)}
 	for _, l := range state.GetLocks() {
 		q.startTimerLocked(l.GetId(), q.term.cfg.Lease)
