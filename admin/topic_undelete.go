@@ -26,8 +26,8 @@ import (
 const moveRecheckDelay = 100 * time.Millisecond
 
 // UndeleteTopic restores a topic from the trash. It takes two steps: the shards forget the topic's producers, and one
-// metadata command then returns its name. The first step changes nothing that a client can observe, so a failed request
-// can be repeated.
+// metadata command then returns its name. The first step leaves the topic in the trash, so a failed request can be
+// repeated.
 func (a *Topics) UndeleteTopic(ctx context.Context, r *streamhousev1.UndeleteTopicRequest) (*streamhousev1.UndeleteTopicResponse, error) {
 	view, err := a.viewForTrashChange(ctx, r.GetName())
 	if err != nil {
@@ -68,6 +68,14 @@ type restorePlan struct {
 	trashed, restored, successor *fsm.Topic
 }
 
+func (p *restorePlan) renames() bool { return p.restored.Name != p.trashed.Name }
+
+// mayFollowAnother reports whether the consumers of the restored name may have their positions from another topic. It
+// does not matter whether that topic is still live, and how it has lost the name.
+func (p *restorePlan) mayFollowAnother() bool {
+	return p.successor != nil || p.renames() || !p.trashed.Deletion.LastOfName
+}
+
 func (a *Topics) planRestore(ctx context.Context, view *fsm.View, r *streamhousev1.UndeleteTopicRequest) (*restorePlan, error) {
 	if err := view.CheckUndeleteLevel(); err != nil {
 		return nil, err
@@ -105,7 +113,7 @@ func (a *Topics) forgetProducers(ctx context.Context, plan *restorePlan) (map[ui
 	for view, pending := plan.view, plan.trashed.PartitionIDs; ; view = a.meta.View() {
 		resting := slices.DeleteFunc(slices.Clone(pending), func(id uint64) bool { _, moving := view.MoveOfPartition(id); return moving })
 		shards := view.RestoreShards(plan.restored)
-		terms, err := a.forgetOnShards(ctx, shards, locate.GroupIDsByShard(view, resting))
+		terms, err := a.forgetOnShards(ctx, shards, locate.GroupIDsByShard(view, resting), plan.renames())
 		if err == nil {
 			err = a.meta.Barrier(ctx)
 		}
@@ -143,7 +151,7 @@ func withHalfTheTime(ctx context.Context) (context.Context, context.CancelFunc) 
 	return routing.WithLeaderTimeout(ctx)
 }
 
-func (a *Topics) forgetOnShards(ctx context.Context, shards []uint32, ids map[uint32][]uint64) (map[uint32]uint64, error) {
+func (a *Topics) forgetOnShards(ctx context.Context, shards []uint32, ids map[uint32][]uint64, renamed bool) (map[uint32]uint64, error) {
 	var mu sync.Mutex // guards terms
 	terms := make(map[uint32]uint64, len(shards))
 	eg, ctx := errgroup.WithContext(ctx)
@@ -153,7 +161,7 @@ func (a *Topics) forgetOnShards(ctx context.Context, shards []uint32, ids map[ui
 			// The call counts as a read, because a lost response must not suggest that the topic may have been restored.
 			call := routing.Call{Shard: number, Idempotent: true, Read: true}
 			return a.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) error {
-				term, err := t.ForgetProducers(ctx, ids[number])
+				term, err := t.ForgetProducers(ctx, ids[number], renamed)
 				mu.Lock()
 				defer mu.Unlock()
 				terms[number] = term

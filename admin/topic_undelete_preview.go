@@ -20,8 +20,8 @@ import (
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
-// describeRestore returns what a restore changes. It rejects a replacement while consumer groups have members on the
-// name.
+// describeRestore returns what a restore changes. It rejects the restore while consumer groups have members on the
+// name who may have read another topic, because they would skip the restored records below their positions.
 func (a *Topics) describeRestore(ctx context.Context, plan *restorePlan) (*streamhousev1.UndeleteTopicResponse, error) {
 	ctx, cancel := withHalfTheTime(ctx)
 	defer cancel()
@@ -36,7 +36,7 @@ func (a *Topics) describeRestore(ctx context.Context, plan *restorePlan) (*strea
 	}
 	groups, err := a.findTopicGroups(ctx, plan)
 	wg.Wait()
-	if plan.successor != nil {
+	if plan.mayFollowAnother() {
 		if err != nil {
 			return nil, err
 		}
@@ -52,10 +52,10 @@ func (a *Topics) describeRestore(ctx context.Context, plan *restorePlan) (*strea
 	return res, nil
 }
 
-// findTopicGroups queries all coordinators, and returns the first error together with what the others have found. Only
-// a replacement depends on the result, so any other restore waits briefly.
+// findTopicGroups queries all coordinators, and returns the first error together with what the others have found. A
+// restore that does not depend on the result waits only briefly.
 func (a *Topics) findTopicGroups(ctx context.Context, plan *restorePlan) (all group.TopicGroups, err error) {
-	if plan.successor == nil {
+	if !plan.mayFollowAnother() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, routing.QueryTimeout)
 		defer cancel()
@@ -93,7 +93,8 @@ func (a *Topics) groupsHaveMembers(ctx context.Context, topic string, names []st
 		visible = []string{"groups that you may not describe"}
 	}
 	return reason.New(reason.GroupNotEmpty,
-		"consumers of topic %s would commit their current offsets to the restored topic; first stop the members of: %s", topic, listFirst(visible))
+		"consumers of topic %s may have the offsets of another topic, and would skip restored records; first stop the members of: %s",
+		topic, listFirst(visible))
 }
 
 func (a *Topics) describeSuccessor(ctx context.Context, plan *restorePlan) *streamhousev1.ReplacedTopic {
@@ -117,7 +118,7 @@ func (a *Topics) describeSuccessor(ctx context.Context, plan *restorePlan) *stre
 // strategies depend on the records.
 func missingSubjects(plan *restorePlan) (missing []string) {
 	v, validates := plan.restored.SchemaValidation()
-	if !validates || plan.restored.Name == plan.trashed.Name {
+	if !validates || !plan.renames() {
 		return nil
 	}
 	for suffix, strategy := range map[string]fsm.SubjectStrategy{"-key": v.Key, "-value": v.Value} {

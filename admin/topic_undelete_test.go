@@ -16,8 +16,11 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -122,6 +125,90 @@ func TestReplacementWaitsForTheMembersToStop(t *testing.T) {
 	live, _ := f.Meta.View().Topic("t")
 	require.Equal(t, topic.UUID, live.UUID)
 	require.Equal(t, successor.UUID, trashedTopics(f.Meta.View(), "t")[0].UUID)
+}
+
+func TestRestoreWaitsForTheMembersThatMayHaveReadAnotherTopic(t *testing.T) {
+	type request = streamhousev1.UndeleteTopicRequest
+	for route, tc := range map[string]struct {
+		// prepare runs while the first topic t is in the trash. name is the name under which it is then restored.
+		prepare func(*testing.T, *fixture)
+		name    string
+		want    reason.Reason
+	}{
+		"no other topic has had the name": {func(*testing.T, *fixture) {}, "t", reason.None},
+		"the successor is in the trash":   {func(t *testing.T, f *fixture) { f.createT(t, 1); f.deleteT(t) }, "t", reason.GroupNotEmpty},
+		"the successor was deleted permanently": {func(t *testing.T, f *fixture) {
+			f.Meta.MustApply(t, fsm.NewCommand(f.createT(t, 1).DeleteCommand(1)))
+		}, "t", reason.GroupNotEmpty},
+		"the successor was renamed": {func(t *testing.T, f *fixture) {
+			successor := f.createT(t, 1)
+			f.deleteT(t)
+			require.NoError(t, errorOf(f.UndeleteTopic(t.Context(), &request{Name: "t", Id: idOf(successor), NewName: "interim"})))
+		}, "t", reason.GroupNotEmpty},
+		"the new name was that of another topic": {func(t *testing.T, f *fixture) {
+			require.NoError(t, errorOf(f.CreateOneTopic(t.Context(), NewTopic{Name: "u", Partitions: 1})))
+			require.NoError(t, errorOf(f.DeleteTopic(t.Context(), &streamhousev1.DeleteTopicRequest{Name: "u"})))
+		}, "u", reason.GroupNotEmpty},
+	} {
+		t.Run(route, func(t *testing.T) {
+			f, topic := newTrashFixture(t)
+			tc.prepare(t, f)
+			member := group.Spec{MemberID: "m", Topics: []string{tc.name}}
+			require.NoError(t, errorOf(f.broker.Heartbeat(t.Context(), &broker.Heartbeat{Group: "g", Member: member, Sequence: 1})))
+			r := &request{Name: "t", Id: idOf(topic), NewName: tc.name}
+			if tc.want != reason.None {
+				brokertest.RequireReason(t, tc.want, errorOf(f.UndeleteTopic(t.Context(), r)))
+				require.NoError(t, errorOf(f.broker.RunGroupCommand(t.Context(), group.Command{Group: "g", Leave: &group.Leave{MemberID: "m"}})))
+			}
+			require.NoError(t, errorOf(f.UndeleteTopic(t.Context(), r)))
+		})
+	}
+}
+
+func TestRenameDuringATransactionForgetsItsProducer(t *testing.T) {
+	for _, level := range []uint32{fsm.FeatureLevelUndelete, fsm.FeatureLevelSafeDefaults} {
+		f := newFixture(t)
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.SetFeatureLevel{Level: level}))
+		f.cfg.UndeleteWindow = time.Hour
+		topic := f.createT(t, 1)
+		p, _ := f.Meta.View().Partition(topic.PartitionIDs[0])
+		batch := shard.AppendBatch{
+			PartitionID: p.ID, Transaction: &txn.Ref{ID: "app", Name: txn.Name{Producer: txn.Producer{ID: 7}}},
+			Data: brokertest.RawBatch(t, record.BuilderConfig{ProducerID: 7, Transactional: true}, "a"),
+		}
+		require.NoError(t, errorOf(f.Shards[p.Shard].Append(t.Context(), []shard.AppendBatch{batch}, false)))
+		require.True(t, f.Shards[p.Shard].HasProducer(p.ID, 7))
+		f.deleteT(t)
+
+		_, err := f.UndeleteTopic(t.Context(), &streamhousev1.UndeleteTopicRequest{Name: "t", NewName: "u"})
+		if level < fsm.FeatureLevelSafeDefaults {
+			brokertest.RequireReason(t, reason.FeatureLevelTooLow, err)
+			continue
+		}
+		require.NoError(t, err)
+		require.False(t, f.Shards[p.Shard].HasProducer(p.ID, 7))
+	}
+}
+
+func TestPreviewOmitsTheJobsThatAQueueKeeps(t *testing.T) {
+	f := newFixture(t)
+	f.Meta.FinishUpgrade(t)
+	f.cfg.UndeleteWindow = time.Hour
+	id := f.createT(t, 1).PartitionIDs[0]
+	for i := range uint64(2) {
+		f.Store(t, id, "a", "b", "c")
+		f.UploadAs(t, "c1/0/"+ulid.MustNew(ulid.Now()-10_000+i, nil).String()+".seg", id, 3*int64(i+1))
+	}
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{
+		Group: "q", Id: 1, SetConfig: map[string]string{groupconfig.BackoffMs: "1000"},
+		Subscribe: []*metav1.ShareOffset{{PartitionId: id, Offset: 3}},
+	}))
+	f.deleteT(t)
+	res, err := f.UndeleteTopic(t.Context(), &streamhousev1.UndeleteTopicRequest{
+		Name: "t", ValidateOnly: true, SetConfig: map[string]string{fsm.ConfigRetentionMs: "1"},
+	})
+	require.NoError(t, err)
+	require.EqualValues(t, 3, res.GetExpiringOffsets(), "only the finished jobs expire")
 }
 
 func TestPreviewNamesWhatTheRestoredTopicWouldLose(t *testing.T) {

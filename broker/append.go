@@ -60,7 +60,7 @@ func (p *partitionBatch) failure() error {
 	case reason.DuplicateSequence:
 		e.Message = fmt.Sprintf("sequence %d of producer %d is a duplicate, and its original offset is no longer known", b.BaseSequence(), b.ProducerID())
 	case reason.InvalidTransactionState:
-		e.Message = fmt.Sprintf("the batch does not belong to the transaction that producer %d has open in the partition", b.ProducerID())
+		e.Message = fmt.Sprintf("the batch does not continue the transaction that producer %d has open in the partition; abort it", b.ProducerID())
 	case reason.ConcurrentTransactions:
 		e.Message = fmt.Sprintf("the previous transaction of producer %d is still completing in the partition", b.ProducerID())
 	case reason.TooManyTransactions:

@@ -217,6 +217,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		known := *t
 		if t.Trashed() { // The outage has used up a part of the window, and the backup may have missed a restore.
 			known.Deletion = new(*t.Deletion)
+			known.Deletion.LastOfName = false // A successor may have come and gone since the backup.
 			known.Deletion.ExpiresMs = max(t.Deletion.ExpiresMs, r.TimeMs+min(t.Deletion.WindowMs(), maxRecoveryWindowMs))
 		}
 		known.PartitionIDs = slices.Clone(t.PartitionIDs)

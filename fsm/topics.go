@@ -222,6 +222,7 @@ func (m *mutation) releaseName(t *Topic, nowMs int64) {
 	} else if m.featureLevel >= FeatureLevelKafkaRules {
 		m.placements.add(t.Name, homes, m.freshProducerID, 0)
 	}
+	m.noteSuccessor(t.Name)
 	m.unsubscribeAll(t)
 	m.journal.topics.add(m.index, t.Name)
 	m.topics = m.topics.Delete(t.Name)

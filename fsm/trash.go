@@ -23,6 +23,9 @@ const MaxTrashedPartitions = 100_000
 type Deletion struct {
 	DeletedMs, ExpiresMs int64
 	DeletedBy            string
+	// LastOfName is set if no other topic has lost the name since. It is false if that is unknown: for a deletion below
+	// FeatureLevelSafeDefaults, and after a recovery.
+	LastOfName bool
 
 	// segmentBytes is the size of the topic in the bucket at its deletion. It determines the order of evictions.
 	segmentBytes int64
@@ -39,6 +42,7 @@ func (d *Deletion) proto() *metav1.TopicDeletion {
 	}
 	return &metav1.TopicDeletion{
 		DeletedMs: d.DeletedMs, ExpiresMs: d.ExpiresMs, DeletedBy: d.DeletedBy, SegmentBytes: d.segmentBytes, LettersUuid: []byte(d.letters),
+		LastOfName: d.LastOfName,
 	}
 }
 
@@ -48,7 +52,7 @@ func newDeletion(d *metav1.TopicDeletion) *Deletion {
 	}
 	return &Deletion{
 		DeletedMs: d.GetDeletedMs(), ExpiresMs: d.GetExpiresMs(), DeletedBy: d.GetDeletedBy(), segmentBytes: d.GetSegmentBytes(),
-		letters: string(d.GetLettersUuid()),
+		letters: string(d.GetLettersUuid()), LastOfName: d.GetLastOfName(),
 	}
 }
 
@@ -68,8 +72,15 @@ func (t *Topic) DeleteCommand(nowMs int64) *metav1.DeleteTopic {
 // Programs that create and delete topics all day then evict only each other's topics. A copy is independent of the
 // original.
 type trash struct {
-	topics     persistent.SortedMap[string, *Topic]
+	topics persistent.SortedMap[string, *Topic]
+	// lastOfName holds the topics with Deletion.LastOfName, by their names.
+	lastOfName persistent.SortedMap[string, *Topic]
 	partitions int
+}
+
+func newTrash() trash {
+	none := persistent.NewSortedMap[string, *Topic]()
+	return trash{topics: none, lastOfName: none}
 }
 
 func trashKey(t *Topic) string {
@@ -79,11 +90,17 @@ func trashKey(t *Topic) string {
 func (tr *trash) add(t *Topic) {
 	tr.topics = tr.topics.Set(trashKey(t), t)
 	tr.partitions += t.NumPartitions()
+	if t.Deletion.LastOfName {
+		tr.lastOfName = tr.lastOfName.Set(t.Name, t)
+	}
 }
 
 func (tr *trash) remove(t *Topic) {
 	tr.topics = tr.topics.Delete(trashKey(t))
 	tr.partitions -= t.NumPartitions()
+	if t.Deletion.LastOfName {
+		tr.lastOfName = tr.lastOfName.Delete(t.Name)
+	}
 }
 
 // Trash iterates over the topics in the trash, the smallest first.
@@ -113,12 +130,27 @@ func (m *mutation) trashTopic(known *Topic, c *metav1.DeleteTopic) {
 	t := *known
 	t.Mirror = nil // The mirror may be deleted in the meantime, so a promoted topic becomes an ordinary one.
 	t.Deletion = &Deletion{DeletedMs: c.GetTimeMs(), ExpiresMs: c.GetExpiresMs(), DeletedBy: c.GetDeletedBy()}
-	t.Deletion.segmentBytes = m.SegmentBytes(known)
 	if letters, ok := m.LetterTopic(known); ok {
 		t.Deletion.letters = string(letters.key())
 	}
-	m.topicsByUUID = m.topicsByUUID.Set(string(t.key()), &t)
-	m.trash.add(&t)
+	t.Deletion.segmentBytes, t.Deletion.LastOfName = m.SegmentBytes(known), m.featureLevel >= FeatureLevelSafeDefaults
+	m.setTrashed(&t)
+}
+
+func (m *mutation) setTrashed(t *Topic) {
+	m.topicsByUUID = m.topicsByUUID.Set(string(t.key()), t)
+	m.trash.add(t)
+}
+
+// noteSuccessor records that a later topic has lost the name of a trashed one.
+func (m *mutation) noteSuccessor(name string) {
+	if known, ok := m.trash.lastOfName.Get(name); ok {
+		m.trash.remove(known)
+		t := *known
+		t.Deletion = new(*known.Deletion)
+		t.Deletion.LastOfName = false
+		m.setTrashed(&t)
+	}
 }
 
 // evictTrash permanently deletes trashed topics until at most limit partitions remain in the trash.

@@ -65,6 +65,25 @@ func newTrashMachine(t *testing.T) *machine {
 		commit("own", 0, segment(1, 0, 10)), commit("shared", 0, segment(1, 10, 20), segment(2, 0, 5)))
 }
 
+func TestTrashKnowsWhichTopicLastHadAName(t *testing.T) {
+	m := newTrashMachine(t)
+	isLast := func(n byte) bool { return storedTopic(m.state.View(), n).Deletion.LastOfName }
+	m.trash(2)
+	require.False(t, isLast(2), "an older release would reach another state")
+
+	m.mustApply(setLevel(FeatureLevelSafeDefaults))
+	m.trash(1)
+	before := m.state.View()
+	m.mustApply(createTopic(3, "orders", 1, nil))
+	m.trash(3)
+	require.Equal(t, []bool{false, true}, []bool{isLast(1), isLast(3)})
+	require.True(t, storedTopic(before, 1).Deletion.LastOfName, "a view is immutable")
+
+	m.mustApply(m.undelete("orders"))
+	m.trash(1)
+	require.Equal(t, []bool{true, false}, []bool{isLast(1), isLast(3)})
+}
+
 func TestTrashedTopicIsHiddenButKeepsItsData(t *testing.T) {
 	m := newTrashMachine(t)
 	m.trash(1)
@@ -79,7 +98,7 @@ func TestTrashedTopicIsHiddenButKeepsItsData(t *testing.T) {
 		_, _, named := v.PartitionName(1)
 		require.Equal(t, []bool{false, false, false, true, false}, []bool{byName, byUUID, named, v.PartitionClosed(1), v.PartitionDeleted(1)})
 		require.Equal(t, []int{1, 1, 1, 1}, []int{v.NumTopics(), v.NumPartitions(), v.ShardPartitions(0), v.NumTrashedPartitions()})
-		require.Equal(t, &Deletion{trashedMs, trashedMs + windowMs, "terraform", 200}, storedTopic(v, 1).Deletion)
+		require.Equal(t, &Deletion{trashedMs, trashedMs + windowMs, "terraform", false, 200}, storedTopic(v, 1).Deletion)
 		require.Empty(t, slices.Collect(v.UnusedObjects()))
 		require.Empty(t, v.DeletedTopics())
 		require.Zero(t, v.ObjectDeadSinceMs("shared"))
@@ -317,7 +336,8 @@ func drawTrashCommand(t *rapid.T, v *View) *metav1.Command {
 // decrease, and a replica that has restored a snapshot stays identical.
 func TestTrashProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		start := func() *State { return newMachine(t, initCluster(3), setLevel(FeatureLevelUndelete)).state }
+		level := rapid.Uint32Range(FeatureLevelUndelete, FeatureLevelSafeDefaults).Draw(rt, "level")
+		start := func() *State { return newMachine(t, initCluster(3), setLevel(level)).state }
 		original, restored, highest := start(), start(), make(map[string]int64)
 		rises := func(key string, value int64) {
 			require.GreaterOrEqual(rt, value, highest[key], key)

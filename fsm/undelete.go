@@ -20,6 +20,12 @@ const undeleteSubject = "restoring a deleted topic"
 // epoch then comes from the former name, so the gap fences it.
 const renameEpochGap = 100*epochsPerMove + epochsPerMove/2
 
+// RenamedFrom reports whether a partition's topic has been renamed, and does not have the given name now. It costs
+// nothing for other partitions, because only a rename or many moves raise the epoch offset that far.
+func (v *View) RenamedFrom(p *Partition, name string) bool {
+	return p.epochOffset >= renameEpochGap && v.TopicOf(p).Name != name
+}
+
 // CheckUndeleteLevel returns a *Rejection if the cluster is below the feature level of the trash.
 func (v *View) CheckUndeleteLevel() error {
 	if v.featureLevel < FeatureLevelUndelete {

@@ -39,7 +39,7 @@ func newViewBuilder() *viewBuilder {
 	return &viewBuilder{
 		topics:       immutable.NewSortedMapBuilder[string, *Topic](nil),
 		topicsByUUID: immutable.NewMapBuilder[string, *Topic](immutable.NewHasher("")),
-		trash:        trash{topics: persistent.NewSortedMap[string, *Topic]()},
+		trash:        newTrash(),
 		partitions:   immutable.NewMapBuilder[uint64, *Partition](immutable.NewHasher(uint64(0))),
 		deleted:      immutable.NewSortedMapBuilder[string, *DeletedTopic](nil),
 		objects:      immutable.NewSortedMapBuilder[string, object](nil),

@@ -33,6 +33,10 @@ func (s *Shard) rejectReason(view *fsm.View, b *AppendBatch) reason.Reason {
 		if why := s.mirrorReason(view, p); why != reason.None {
 			return why
 		}
+		// The producer's sequence belongs to the name, so it must not mix with the one that it has for the new name.
+		if b.Topic != "" && view.RenamedFrom(p, b.Topic) {
+			return reason.PartitionNotFound
+		}
 	}
 	switch ref := b.Transaction; {
 	case b.hasTerms() && view.FeatureLevel() < fsm.FeatureLevelTransactions:

@@ -65,6 +65,8 @@ const (
 	kindMove           entryKind = 10
 	kindAdvance        entryKind = 11
 	kindForget         entryKind = 12
+	kindRestore        entryKind = 13
+	kindRename         entryKind = 14
 )
 
 var (
@@ -83,7 +85,7 @@ type uploadedEnd struct {
 // AppendBatch is one record batch for one partition of the shard.
 type AppendBatch struct {
 	PartitionID uint64
-	// Topic is the topic name, used only for metrics.
+	// Topic is the name to which the client has written. It is empty if no client has.
 	Topic string
 	// Data is a complete batch with a verified CRC. The shard does not modify it or use it after Append returns.
 	Data record.Batch
@@ -165,7 +167,7 @@ func encodeUploaded(timeMs int64, ends []uploadedEnd) []byte {
 
 func encodeDrop(timeMs int64, ids []uint64) []byte { return encodePartitionIDs(kindDrop, timeMs, ids) }
 
-// encodePartitionIDs encodes an entry of kindDrop or kindForget, whose bodies have the same layout.
+// encodePartitionIDs encodes an entry of kindDrop, kindForget, kindRestore or kindRename, which share a layout.
 func encodePartitionIDs(kind entryKind, timeMs int64, ids []uint64) []byte {
 	dst := appendHeader(make([]byte, 0, entryHeaderBytes+8*len(ids)), kind, timeMs)
 	for _, id := range ids {
@@ -183,7 +185,7 @@ func entryHeader(data []byte) (kind entryKind, timeMs int64, body []byte, err er
 		return 0, 0, nil, fmt.Errorf("%w: version %d", errEntryVersion, data[0])
 	}
 	kind = entryKind(data[1])
-	if kind < kindAppend || kind > kindForget {
+	if kind < kindAppend || kind > kindRename {
 		return 0, 0, nil, fmt.Errorf("%w: kind %d", errEntryVersion, data[1])
 	}
 	return kind, int64(binary.BigEndian.Uint64(data[2:])), data[entryHeaderBytes:], nil

@@ -48,7 +48,7 @@ func TestEntryWithUnknownVersion(t *testing.T) {
 	data[0] = entryVersion + 1
 	_, _, _, err := entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
-	data[0], data[1] = entryVersion, byte(kindForget+1)
+	data[0], data[1] = entryVersion, byte(kindRename+1)
 	_, _, _, err = entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
 }
@@ -92,7 +92,7 @@ func FuzzEntry(f *testing.F) {
 			if items, err := decodeAdvance(body); err == nil {
 				require.Equal(t, data, encodeAdvance(timeMs, items))
 			}
-		case kindDrop, kindForget:
+		case kindDrop, kindForget, kindRestore, kindRename:
 			if ids, err := decodeDrop(body); err == nil {
 				require.Equal(t, data, encodePartitionIDs(kind, timeMs, ids))
 			}

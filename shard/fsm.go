@@ -134,8 +134,8 @@ func (f *replicaFSM) applyLocked(l *raft.Log) applyResult {
 		res, err = f.applyMoveLocked(l, body)
 	case kindAdvance:
 		err = f.applyAdvanceLocked(body)
-	case kindForget:
-		err = f.applyForgetLocked(body)
+	case kindForget, kindRestore, kindRename:
+		err = f.applyForgetLocked(kind, body)
 	}
 	if err != nil {
 		return applyResult{err: entryError(f.shard, l.Index, err)}

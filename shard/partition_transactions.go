@@ -33,6 +33,9 @@ type part struct {
 	first, end int64
 	// sinceMs is the time of the entry that stored the first batch.
 	sinceMs int64
+	// restored is set if the topic was restored from the trash while the part was open. The marker then forgets the
+	// producer, as the restore has done with all others.
+	restored bool
 }
 
 // openPart returns the open part of a producer id, or nil. p may be nil.
@@ -117,6 +120,9 @@ func (s *state) appendMarker(partitionID uint64, m *txn.Marker, b record.Batch) 
 	} else {
 		p.txns.aborted = append(p.txns.aborted, record.AbortedRange{ProducerID: m.Producer.ID, First: open.first, Last: base})
 	}
+	if open.restored {
+		s.producers.forgetKey(producerKey{partitionID, m.Producer.ID})
+	}
 	p.txns.open = slices.DeleteFunc(p.txns.open, func(o part) bool { return o.Ref == m.Ref })
 	s.openParts--
 	return AppendResult{BaseOffset: base}
@@ -142,7 +148,9 @@ func (t *partitionTransactions) proto() *metav1.ShardPartitionTransactions {
 	}
 	out := &metav1.ShardPartitionTransactions{CompleteFrom: t.completeFrom, DataEnd: t.dataEnd}
 	for _, o := range t.open {
-		out.Open = append(out.Open, &metav1.ShardOpenPart{Transaction: o.Proto(), FirstOffset: o.first, EndOffset: o.end, TimeMs: o.sinceMs})
+		out.Open = append(out.Open, &metav1.ShardOpenPart{
+			Transaction: o.Proto(), FirstOffset: o.first, EndOffset: o.end, TimeMs: o.sinceMs, Restored: o.restored,
+		})
 	}
 	for _, r := range t.aborted {
 		out.Aborted = append(out.Aborted, &metav1.ShardAbortedRange{ProducerId: r.ProducerID, FirstOffset: r.First, LastOffset: r.Last})
@@ -167,7 +175,10 @@ func partitionFromProto(in *metav1.ShardPartition) (*partition, error) {
 	p.txns = &partitionTransactions{completeFrom: saved.GetCompleteFrom(), dataEnd: saved.GetDataEnd()}
 	valid, previous := p.txns.dataEnd <= p.next, int64(-1)
 	for _, o := range saved.GetOpen() {
-		p.txns.open = append(p.txns.open, part{Ref: txn.RefFromProto(o.GetTransaction()), first: o.GetFirstOffset(), end: o.GetEndOffset(), sinceMs: o.GetTimeMs()})
+		p.txns.open = append(p.txns.open, part{
+			Ref: txn.RefFromProto(o.GetTransaction()), first: o.GetFirstOffset(), end: o.GetEndOffset(), sinceMs: o.GetTimeMs(),
+			restored: o.GetRestored(),
+		})
 		valid, previous = valid && previous < o.GetFirstOffset() && o.GetFirstOffset() < o.GetEndOffset() && o.GetEndOffset() <= p.next, o.GetFirstOffset()
 	}
 	previous = -1

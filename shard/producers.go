@@ -213,6 +213,13 @@ func (ps *producers) forget(p *producerState) {
 	}
 }
 
+// forgetKey is like forget for a producer that may have no state.
+func (ps *producers) forgetKey(key producerKey) {
+	if el := ps.byKey[key]; el != nil {
+		ps.forget(el.Value.(*producerState))
+	}
+}
+
 // drop removes the producers of the given partitions.
 func (ps *producers) drop(partitions map[uint64]bool) {
 	for p := range ps.all() {

@@ -133,7 +133,7 @@ func (s *state) append(batch *AppendBatch) AppendResult {
 			res = AppendResult{}
 		}
 		if res.Reason != reason.None || res.Duplicate {
-			return res
+			return p.resultOutOfSequence(batch, res)
 		}
 	}
 	if batch.ExpectedOffset != nil && *batch.ExpectedOffset != p.next {

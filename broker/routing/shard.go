@@ -63,7 +63,7 @@ type Replica interface {
 	// HandOver logs an entry that the source of a move has sent, and returns the Raft term.
 	HandOver(ctx context.Context, entry []byte) (term uint64, err error)
 	// ForgetProducers prepares trashed partitions for their restore, and returns the Raft term.
-	ForgetProducers(ctx context.Context, partitionIDs []uint64) (term uint64, err error)
+	ForgetProducers(ctx context.Context, partitionIDs []uint64, renamed bool) (term uint64, err error)
 	// AppliedIndex returns the last Raft index that this replica has applied.
 	AppliedIndex() uint64
 	// HeardLeader returns the replica id and the term of the leader whose heartbeats this replica receives, or "" and 0.

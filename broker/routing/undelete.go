@@ -10,8 +10,8 @@ import (
 // The requests in this file are sent only from fsm.FeatureLevelUndelete on, so every node implements them.
 
 // ForgetProducers prepares trashed partitions for their restore, and returns the leader's Raft term.
-func (t Target) ForgetProducers(ctx context.Context, partitionIDs []uint64) (term uint64, err error) {
-	req := &nodev1.ForgetProducersRequest{Shard: t.Shard, PartitionIds: partitionIDs}
+func (t Target) ForgetProducers(ctx context.Context, partitionIDs []uint64, renamed bool) (term uint64, err error) {
+	req := &nodev1.ForgetProducersRequest{Shard: t.Shard, PartitionIds: partitionIDs, Renamed: renamed}
 	res, err := send(ctx, t, req, nodev1.NodeServiceClient.ForgetProducers, (*service).ForgetProducers)
 	return res.GetTerm(), err
 }
@@ -22,7 +22,7 @@ func (s *service) ForgetProducers(ctx context.Context, req *nodev1.ForgetProduce
 	if err != nil {
 		return nil, err
 	}
-	term, err := local.ForgetProducers(ctx, req.GetPartitionIds())
+	term, err := local.ForgetProducers(ctx, req.GetPartitionIds(), req.GetRenamed())
 	return &nodev1.ForgetProducersResponse{Term: term}, err
 }
 

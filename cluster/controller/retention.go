@@ -39,13 +39,7 @@ func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs i
 			if !ok {
 				continue
 			}
-			start := firstRetainedOffset(p, c, uploads, sealed, nowMs)
-			if first, ok := waiting[id]; ok && first < start {
-				longer := c
-				longer.RetentionMs = c.WaitingRetentionMs()
-				start = max(segmentStart(p, first, sealed), firstRetainedOffset(p, longer, uploads, sealed, nowMs))
-			}
-			if start > p.LogStart {
+			if start := retentionStart(p, c, waiting, uploads, sealed, nowMs); start > p.LogStart {
 				trims = append(trims, &metav1.TrimPartition{PartitionId: id, LogStartOffset: start, TimeMs: nowMs})
 			}
 		}
@@ -54,6 +48,19 @@ func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs i
 	order := func(t *metav1.TrimPartition) uint64 { return t.GetPartitionId() - lastID - 1 }
 	slices.SortFunc(trims, func(a, b *metav1.TrimPartition) int { return cmp.Compare(order(a), order(b)) })
 	return trims[:min(len(trims), limit)]
+}
+
+// retentionStart returns the offset to which retention trims a partition. waiting is a result of firstWaitingOffsets.
+func retentionStart(
+	p *fsm.Partition, c fsm.EffectiveConfig, waiting map[uint64]int64, uploads *partitionTimes, sealed cuts, nowMs int64,
+) int64 {
+	start := firstRetainedOffset(p, c, uploads, sealed, nowMs)
+	if first, ok := waiting[p.ID]; ok && first < start {
+		longer := c
+		longer.RetentionMs = c.WaitingRetentionMs()
+		start = max(segmentStart(p, first, sealed), firstRetainedOffset(p, longer, uploads, sealed, nowMs))
+	}
+	return start
 }
 
 // firstWaitingOffsets returns the lowest offset that may wait in a queue or for a redrive, for each partition that has

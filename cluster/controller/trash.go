@@ -10,6 +10,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 )
 
@@ -48,12 +49,22 @@ func (c *Controller) expireTopics(ctx context.Context, view *fsm.View, topics []
 	}
 }
 
-// ExpiredOffsets estimates how many offsets retention would delete from a topic now. It reads no page, and ignores the
-// queues.
+// ExpiredOffsets estimates how many offsets retention would delete from a topic now, or right after its restore. It
+// reads no page.
 func ExpiredOffsets(view *fsm.View, t *fsm.Topic, now time.Time) (offsets int64) {
-	config := t.EffectiveConfig()
+	config, waiting := t.EffectiveConfig(), firstWaitingOffsets(view)
+	for g := range view.SuspendedShareGroups(t) {
+		queue := groupconfig.ShareOf(view.GroupConfig(g.Name))
+		for _, id := range t.PartitionIDs {
+			// After a restore, a queue that retains records retains all of those that it has not settled.
+			start := g.SuspendedStart(id)
+			if first, ok := waiting[id]; (start.Retains || queue.Waits()) && (!ok || start.Offset < first) {
+				waiting[id] = start.Offset
+			}
+		}
+	}
 	for p := range view.PartitionsOf(t) {
-		offsets += firstRetainedOffset(p, config, &partitionTimes{}, nil, now.UnixMilli()) - p.LogStart
+		offsets += max(retentionStart(p, config, waiting, &partitionTimes{}, nil, now.UnixMilli())-p.LogStart, 0)
 	}
 	return offsets
 }

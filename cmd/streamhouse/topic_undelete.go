@@ -52,8 +52,8 @@ func (a *app) topicUndelete() *cobra.Command {
 queues. Nothing is copied. "topic list --deleted" shows what can be restored, and until when.
 
 If another topic has taken the name, restore the deleted one --as a new name, or --replace the
-other one, which then moves to the trash. Stop its consumers first. --replace only shows what it
-would do, until you add --execute.
+other one, which then moves to the trash. --replace only shows what it would do, until you add
+--execute. Stop the consumers first if another topic has had the name, even if it is deleted now.
 
 Retention resumes with the restore. If the topic has spent more than half of its retention.ms in
 the trash, and would lose records, the command fails and changes nothing. Keep the records with
@@ -188,6 +188,9 @@ func describeRestore(r client.RestoredTopic, executed bool) []string {
 	lines := []string{fmt.Sprintf("%s %s: %s", tense("would restore", "restored"), subject, strings.Join(parts, ", "))}
 	if r.GroupsIncomplete {
 		lines = append(lines, "some consumer groups could not be checked; their offsets return too")
+	}
+	if len(r.Queues) > 0 {
+		lines = append(lines, "jobs that were accepted shortly before the deletion may run again")
 	}
 	if old := r.Replaced; old != nil {
 		offsets, fate := "offsets "+output.Unknown, "which stays restorable until "+shortTime(old.Expires)

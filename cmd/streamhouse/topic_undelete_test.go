@@ -55,7 +55,8 @@ func TestUndeleteRestoresRecordsOffsetsAndQueues(t *testing.T) {
 		s.topic("list --deleted").stdout)
 	require.Contains(t, s.topic("describe t").stderr, hint)
 
-	const restored = " t (abababab): 1 partition, 2 B, groups audit and billing, queue mail\n"
+	const restored = " t (abababab): 1 partition, 2 B, groups audit and billing, queue mail\n" +
+		"jobs that were accepted shortly before the deletion may run again\n"
 	require.Equal(t, "would restore"+restored, s.topic("undelete t --dry-run").stdout)
 	require.Equal(t, "restored"+restored, s.topic("undelete t").stdout)
 	require.Equal(t, "b\n", s.ok("", "consume", "t", "--group", "billing", "--max", "1"))

@@ -372,12 +372,13 @@ type UndeleteTopicResponse struct {
 	Groups []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
 	// True if some groups could not be checked in time. Their offsets return too.
 	GroupsIncomplete bool `protobuf:"varint,4,opt,name=groups_incomplete,json=groupsIncomplete,proto3" json:"groups_incomplete,omitempty"`
-	// The queues that consume the topic again, sorted by name.
+	// The queues that consume the topic again, sorted by name. They resume at their last saved offsets, so a job that was
+	// accepted within --upload-interval before the deletion can run again.
 	Queues []string `protobuf:"bytes,5,rep,name=queues,proto3" json:"queues,omitempty"`
 	// The topic that had the name, and that moves to the trash. It is absent if the name was free.
 	Replaced *ReplacedTopic `protobuf:"bytes,6,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	// An estimate of the number of offsets that retention deletes once the topic is restored. It can miss a part of one
-	// sealed page in each partition, and includes the records that retention keeps while they wait in a queue.
+	// sealed page in each partition. It omits the records that retention keeps while they wait in a queue.
 	ExpiringOffsets int64 `protobuf:"varint,7,opt,name=expiring_offsets,json=expiringOffsets,proto3" json:"expiring_offsets,omitempty"`
 	// The subjects that the topic's schema validation needs under its new name, and that do not exist.
 	MissingSubjects []string `protobuf:"bytes,8,rep,name=missing_subjects,json=missingSubjects,proto3" json:"missing_subjects,omitempty"`

@@ -1501,7 +1501,9 @@ type TopicDeletion struct {
 	// The size of the topic's segments at the deletion.
 	SegmentBytes int64 `protobuf:"varint,4,opt,name=segment_bytes,json=segmentBytes,proto3" json:"segment_bytes,omitempty"`
 	// The UUID of the automatic dead-letter topic that was deleted with the topic. It requires feature level 20.
-	LettersUuid   []byte `protobuf:"bytes,5,opt,name=letters_uuid,json=lettersUuid,proto3" json:"letters_uuid,omitempty"`
+	LettersUuid []byte `protobuf:"bytes,5,opt,name=letters_uuid,json=lettersUuid,proto3" json:"letters_uuid,omitempty"`
+	// No other topic has lost the name since. It is set only from feature level 20.
+	LastOfName    bool `protobuf:"varint,6,opt,name=last_of_name,json=lastOfName,proto3" json:"last_of_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1569,6 +1571,13 @@ func (x *TopicDeletion) GetLettersUuid() []byte {
 		return x.LettersUuid
 	}
 	return nil
+}
+
+func (x *TopicDeletion) GetLastOfName() bool {
+	if x != nil {
+		return x.LastOfName
+	}
+	return false
 }
 
 // PartitionItem is a partition with its first segments. Subsequent items with the same partition ID contain only
@@ -2706,7 +2715,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"lowered_ms\x18\x02 \x01(\x03R\tloweredMs\x1a:\n" +
 	"\fTrimmedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xb4\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd6\x01\n" +
 	"\rTopicDeletion\x12\x1d\n" +
 	"\n" +
 	"deleted_ms\x18\x01 \x01(\x03R\tdeletedMs\x12\x1d\n" +
@@ -2715,7 +2724,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"deleted_by\x18\x03 \x01(\tR\tdeletedBy\x12#\n" +
 	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\x12!\n" +
-	"\fletters_uuid\x18\x05 \x01(\fR\vlettersUuid\"\xa3\x05\n" +
+	"\fletters_uuid\x18\x05 \x01(\fR\vlettersUuid\x12 \n" +
+	"\flast_of_name\x18\x06 \x01(\bR\n" +
+	"lastOfName\"\xa3\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +

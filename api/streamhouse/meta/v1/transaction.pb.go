@@ -682,7 +682,9 @@ type ShardOpenPart struct {
 	// The offset after the newest batch.
 	EndOffset int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
 	// The time of the entry that stored the first batch.
-	TimeMs        int64 `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The part was open when its topic was restored from the trash. It is set only from feature level 20.
+	Restored      bool `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -743,6 +745,13 @@ func (x *ShardOpenPart) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *ShardOpenPart) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
 }
 
 // ShardAbortedRange describes the batches of an aborted transaction in one partition.
@@ -1175,13 +1184,14 @@ const file_streamhouse_meta_v1_transaction_proto_rawDesc = "" +
 	"\x04open\x18\x01 \x03(\v2\".streamhouse.meta.v1.ShardOpenPartR\x04open\x12@\n" +
 	"\aaborted\x18\x02 \x03(\v2&.streamhouse.meta.v1.ShardAbortedRangeR\aaborted\x12#\n" +
 	"\rcomplete_from\x18\x03 \x01(\x03R\fcompleteFrom\x12\x19\n" +
-	"\bdata_end\x18\x04 \x01(\x03R\adataEnd\"\xb1\x01\n" +
+	"\bdata_end\x18\x04 \x01(\x03R\adataEnd\"\xcd\x01\n" +
 	"\rShardOpenPart\x12E\n" +
 	"\vtransaction\x18\x01 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\vtransaction\x12!\n" +
 	"\ffirst_offset\x18\x02 \x01(\x03R\vfirstOffset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"x\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12\x1a\n" +
+	"\brestored\x18\x05 \x01(\bR\brestored\"x\n" +
 	"\x11ShardAbortedRange\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
 	"producerId\x12!\n" +

@@ -1620,7 +1620,9 @@ type ForgetProducersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	// Empty only queries the term.
-	PartitionIds  []uint64 `protobuf:"varint,2,rep,packed,name=partition_ids,json=partitionIds,proto3" json:"partition_ids,omitempty"`
+	PartitionIds []uint64 `protobuf:"varint,2,rep,packed,name=partition_ids,json=partitionIds,proto3" json:"partition_ids,omitempty"`
+	// The topic is restored under another name than the one it had.
+	Renamed       bool `protobuf:"varint,3,opt,name=renamed,proto3" json:"renamed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1667,6 +1669,13 @@ func (x *ForgetProducersRequest) GetPartitionIds() []uint64 {
 		return x.PartitionIds
 	}
 	return nil
+}
+
+func (x *ForgetProducersRequest) GetRenamed() bool {
+	if x != nil {
+		return x.Renamed
+	}
+	return false
 }
 
 type ForgetProducersResponse struct {
@@ -6979,10 +6988,11 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\fpartition_id\x18\x02 \x01(\x04R\vpartitionId\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\"\x0f\n" +
-	"\rFlushResponse\"S\n" +
+	"\rFlushResponse\"m\n" +
 	"\x16ForgetProducersRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12#\n" +
-	"\rpartition_ids\x18\x02 \x03(\x04R\fpartitionIds\"-\n" +
+	"\rpartition_ids\x18\x02 \x03(\x04R\fpartitionIds\x12\x18\n" +
+	"\arenamed\x18\x03 \x01(\bR\arenamed\"-\n" +
 	"\x17ForgetProducersResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\"i\n" +
 	"\x16FindTopicGroupsRequest\x12\x14\n" +
