@@ -53,6 +53,8 @@ type janitor struct {
 	openTimes             storedtime.Corrector[uint32] // by generation
 	// oldestDueMs is when the oldest object that the last round left undeleted became due, or 0 if there is none.
 	oldestDueMs atomic.Int64
+	// trashedUntilMs holds when a deleted topic was last seen in the trash, by the time of its deletion.
+	trashedUntilMs map[int64]int64
 }
 
 // janitorInterval returns the time between two rounds.
@@ -198,15 +200,23 @@ func (j *janitor) deleteObject(ctx context.Context, name string) error {
 }
 
 // noteOverdue records the oldest object that was due at the start of a round and is still not deleted. That includes
-// the objects that wait in a release queue, and the split ones, which the shard leaders' surveys skip.
+// the objects that wait in a release queue, and the split ones, which the shard leaders' surveys skip. The
+// sealed objects of a deleted topic are dated by its deletion, but they are not due while it is in the trash.
 func (j *janitor) noteOverdue(roundStart time.Time) {
 	var oldestMs int64
+	view, trashedUntilMs := j.cfg.Metadata.View(), make(map[int64]int64)
+	for t := range view.Trash() {
+		trashedUntilMs[t.Deletion.DeletedMs] = roundStart.UnixMilli()
+	}
 	note := func(sinceMs int64) {
-		if dueMs := sinceMs + j.cfg.ObjectGrace.Milliseconds(); dueMs <= roundStart.UnixMilli() {
+		dueMs := sinceMs + j.cfg.ObjectGrace.Milliseconds()
+		if untilMs, ok := j.trashedUntilMs[sinceMs]; ok {
+			dueMs, trashedUntilMs[sinceMs] = max(dueMs, untilMs), max(trashedUntilMs[sinceMs], untilMs)
+		}
+		if dueMs <= roundStart.UnixMilli() {
 			oldestMs = min(cmp.Or(oldestMs, dueMs), dueMs)
 		}
 	}
-	view := j.cfg.Metadata.View()
 	for d := range j.marked(view) {
 		if !j.deleted[d.Name] {
 			note(d.DroppedMs)
@@ -221,6 +231,7 @@ func (j *janitor) noteOverdue(roundStart time.Time) {
 		}
 	}
 	j.oldestDueMs.Store(oldestMs)
+	j.trashedUntilMs = trashedUntilMs
 }
 
 func (j *janitor) overdueSeconds() float64 {

@@ -34,6 +34,62 @@ func TestDeletionKeepsItsDeadline(t *testing.T) {
 	})
 }
 
+// trash deletes a topic with an undelete window.
+func (c *cluster) trash(name string, window time.Duration) {
+	c.t.Helper()
+	t, _ := c.meta.View().Topic(name)
+	command := t.DeleteCommand(time.Now().UnixMilli())
+	command.ExpiresMs = time.Now().Add(window).UnixMilli()
+	c.do(command)
+}
+
+func TestUndeleteWindowCountsTowardTheDeadlineOfSealedRecords(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		own := c.uploadSealed(c.createTopic("own", 1, nil)...)
+		shared := c.uploadSealed(c.createTopic("shared", 1, nil)[0], c.createTopic("kept", 1, nil)[0])
+		c.stop()
+		const day = 24 * time.Hour
+		keeper := c.newKeeper(merge.Policy{PurgeWithin: day, ObjectGrace: time.Hour})
+		round := func() {
+			_, err := keeper.Round(c.ctx())
+			require.NoError(t, err)
+		}
+		round()
+		c.trash("own", day)
+		c.trash("shared", day)
+		for range 24 {
+			round()
+			c.run(time.Hour)
+		}
+		for topic := range c.meta.View().Trash() {
+			c.do(topic.DeleteCommand(time.Now().UnixMilli()))
+		}
+		round()
+		require.True(t, c.meta.View().ObjectDropped(own[0]))
+		require.False(t, c.meta.View().ObjectHasSealed(shared[0]), "the purge is due, and needs the other segments")
+	})
+}
+
+func TestTimeInTheTrashIsNotOverdue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		c.uploadSealed(c.createTopic("t", 1, nil)...)
+		c.trash("t", settleTime)
+		c.run(settleTime - time.Second)
+		c.hook.Store(new(func(op, _ string) error {
+			if op == "DELETE" {
+				return object.ErrDenied
+			}
+			return nil
+		}))
+		c.run(4 * grace)
+		require.InDelta(t, (4 * grace).Seconds(), c.counter("streamhouse_janitor_deletion_overdue_seconds"), (grace + time.Second).Seconds())
+	})
+}
+
 func TestDeletedRecordsArePurgedFromSealedObjects(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -65,14 +65,20 @@ func (k *Keeper) release(ctx context.Context, view *fsm.View) error {
 }
 
 // observeDeletions updates k.deletions. The node that served a deletion may have had a wrong clock, but a deletion that
-// is new to the Keeper has happened since it last looked.
+// is new to the Keeper has happened since it last looked. That holds only if the Keeper also watches the trash, because
+// the references of a deleted topic join the release queues at the end of its undelete window.
 func (k *Keeper) observeDeletions(view *fsm.View) {
 	nowMs, current := clustertime.Now().UnixMilli(), make(map[int64]deletion)
+	observe := func(storedMs, segments int64) {
+		timeMs := cmp.Or(k.deletions[storedMs].timeMs, min(max(storedMs, k.observedMs), nowMs))
+		current[storedMs] = deletion{timeMs, current[storedMs].segments + segments}
+	}
+	for t := range view.Trash() {
+		observe(t.Deletion.DeletedMs, 0)
+	}
 	for queue := range view.ReleaseQueues() {
 		for i := range queue {
-			storedMs := queue[i].DeletedMs
-			timeMs := cmp.Or(k.deletions[storedMs].timeMs, min(max(storedMs, k.observedMs), nowMs))
-			current[storedMs] = deletion{timeMs, current[storedMs].segments + queue[i].Page.Segments}
+			observe(queue[i].DeletedMs, queue[i].Page.Segments)
 		}
 	}
 	k.deletions, k.observedMs = current, nowMs

@@ -14,6 +14,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/clustertime"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -60,12 +61,16 @@ func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 }
 
 // dueSplit returns the split objects in the order of their purges. An object first waits for one round, in which a
-// deletion often releases the rest of it.
+// deletion often releases the rest of it. It does not wait if its purge is due, as at the end of an undelete window,
+// and the deletion has nothing left to release.
 func (k *Keeper) dueSplit(view *fsm.View) []string {
 	var due []string
-	split := make(map[string]bool)
+	split, cutoffMs := make(map[string]bool), clustertime.Now().Add(-k.cfg.Policy.PurgeWithin).UnixMilli()
 	for name := range view.SplitObjects() {
-		if split[name] = true; k.wasSplit[name] && !k.waits(name) {
+		split[name] = true
+		deletedMs := view.ObjectDeadSinceMs(name)
+		urgent := deletedMs != 0 && deletedMs <= cutoffMs && k.deletions[deletedMs].segments == 0
+		if (k.wasSplit[name] || urgent) && !k.waits(name) {
 			due = append(due, name)
 		}
 	}
