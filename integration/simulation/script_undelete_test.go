@@ -85,6 +85,17 @@ func TestRestoreReturnsRecordsThatWereNotUploaded(t *testing.T) {
 	})
 }
 
+// A producer whose transaction was open during a rename starts at sequence 0 under the new name, without a new epoch.
+func TestRenamedTopicStoresTheNextTransaction(t *testing.T) {
+	runUndeleteScript(t, func(ctx context.Context, x *undeleteRun, topic trash.Topic) error {
+		app := &undeleteTransactor{x: x, protocol: kafka.V1, r: x.rand(1), to: history.Partition{Topic: topic.Name}}
+		defer app.close(ctx)
+		open, next := new(trash.Transaction), new(trash.Transaction)
+		return errors.Join(app.init(ctx), app.send(ctx, open), app.restoreAs(ctx, topic.Name+"-old"), app.commit(ctx, open),
+			app.send(ctx, next), app.commit(ctx, next))
+	})
+}
+
 // A restored topic reports higher leader epochs than the successor that it replaces, although only that one has moved.
 func TestRestoreRaisesLeaderEpochs(t *testing.T) {
 	runUndeleteScript(t, func(ctx context.Context, x *undeleteRun, topic trash.Topic) error {

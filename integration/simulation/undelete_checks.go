@@ -68,9 +68,21 @@ func (x *undeleteRun) observe(ctx context.Context, since time.Time, newest *fsm.
 	for _, t := range topics {
 		if !t.Expires.IsZero() {
 			x.checkTrashed(context.WithoutCancel(ctx), newest, t)
+		} else if x.watched != nil {
+			x.countTrims(newest, t)
 		}
 	}
 	x.watched = newest
+}
+
+// countTrims counts the partitions of a restored topic that have lost records since the last version of the metadata.
+func (x *undeleteRun) countTrims(view *fsm.View, t trash.Topic) {
+	stored, _ := view.StoredTopic(t.ID)
+	for p := range view.PartitionsOf(stored) {
+		if before, known := x.watched.Partition(p.ID); known && stored.RestoreID != 0 && before.LogStart < p.LogStart {
+			x.mover.count(trimmedRestores)
+		}
+	}
 }
 
 // checkTrashed checks that the segments of a trashed topic count as live, and that its partitions lose no offsets.
@@ -81,9 +93,14 @@ func (x *undeleteRun) checkTrashed(ctx context.Context, view *fsm.View, t trash.
 			x.workload.Report(history.TrashReleased, t.ID, int32(number), format, args...)
 		}
 		p, ok := view.Partition(id)
-		if !ok || p.LogStart > 0 {
+		if !ok || p.LogStart > 0 && x.plan.Retention == 0 {
 			report("the manifest does not have the start of the partition")
 			continue
+		}
+		if isTrashed(x.watched, t) {
+			if before, known := x.watched.Partition(id); known && before.LogStart != p.LogStart {
+				report("the log start offset has advanced from %d to %d in the trash", before.LogStart, p.LogStart)
+			}
 		}
 		for i := range p.Segments {
 			s := &p.Segments[i]

@@ -12,6 +12,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/integration/simulation/kafka"
 	"github.com/streamhouse/streamhouse/integration/simulation/trash"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
@@ -26,6 +27,8 @@ const (
 	racesWon        = "restores that beat the expiry"
 	racesLost       = "restores that lost to the expiry"
 	rejectedAppends = "rejected writes to the trash"
+	openRestores    = "restores during a transaction"
+	trimmedRestores = "restored partitions that retention has trimmed"
 )
 
 // idempotentProducer is the name of the producer that keeps running while its topics are deleted and replaced.
@@ -72,7 +75,7 @@ func newUndeleteRun(plan UndeletePlan, trace *Trace) *undeleteRun {
 	x.workload = trash.New(trash.Config{
 		Conn:   func() grpc.ClientConnInterface { return x.mover.runningClient().conn },
 		Logf:   func(format string, args ...any) { trace.Event("trash", format, args...) },
-		Window: plan.Window, Lease: lease, Watched: true,
+		Window: plan.Window, Retention: plan.Retention, Transactions: plan.Transactions, Lease: lease, Watched: true,
 	})
 	return x
 }
@@ -152,6 +155,12 @@ func (x *undeleteRun) startClients(ctx context.Context) (await func() error) {
 	repeat(others, &x.stop, 200*time.Millisecond, limited(x.workload.Work))
 	r := x.rand(stream + 1)
 	writers.run("producer", func() error { return x.produce(ctx, r) })
+	if x.plan.Transactions {
+		for _, protocol := range []kafka.Protocol{kafka.V1, kafka.V2} {
+			t := &undeleteTransactor{x: x, protocol: protocol, r: x.rand(stream + 1 + uint64(protocol))}
+			operators.wg.Go(func() { t.run(ctx) })
+		}
+	}
 	others.wg.Go(func() { x.watchMetadata(ctx) })
 	others.wg.Go(func() {
 		if pause.For(ctx, time.Until(x.operatorsFrom)) == nil {

@@ -22,6 +22,12 @@ var undeleteRegressionSeeds = map[uint64]string{
 	330: "a slow Metadata request reported the epochs of partitions that had moved in the trash, which the next topic of the name fell below",
 }
 
+func TestUndeleteRegressionSeedKeepsItsClients(t *testing.T) {
+	plan := NewUndeletePlan(330)
+	require.False(t, plan.Transactions)
+	require.Zero(t, plan.Retention)
+}
+
 var minUndeleteCoverage = coverageLimits{
 	{trash.AcknowledgedWrites, 25},
 	{trash.AcceptedJobs, 25},
@@ -33,6 +39,9 @@ var minUndeleteCoverage = coverageLimits{
 	{trash.ReturnedOffsets, 0.7},
 	{trash.ReturnedQueues, 1.5},
 	{trash.Expiries, 0.5},
+	{trash.Commits, 2},
+	{openRestores, 0.4},
+	{trimmedRestores, 0.4},
 	{racesWon, 0.1},
 	{racesLost, 0.08},
 	{rejectedAppends, 2.5},

@@ -110,7 +110,19 @@ func (c *Cluster) flags(n *Node, dir string) map[string]string {
 		f["kafka-addr"], f["zone"] = n.KafkaAddr(), n.IP
 	}
 	maps.Copy(f, c.cfg.Flags)
+	if f["undelete-window"] == "" { // deleted topics must leave the bucket within a run
+		f["undelete-window"] = shortest(f["object-grace"], f["purge-within"])
+	}
 	return f
+}
+
+// shortest returns the shorter of two durations. The second may be empty.
+func shortest(a, b string) string {
+	x, _ := time.ParseDuration(a) // the node reports an invalid flag
+	if y, err := time.ParseDuration(b); err == nil && y < x {
+		return b
+	}
+	return a
 }
 
 // Client returns a client on the client host with the given number, from 1 to 99. The client bootstraps from the given

@@ -49,6 +49,8 @@ type Client struct {
 	conns map[string]*conn
 	// routes holds the addresses of leaders and coordinators, by history.Partition or coordinator.
 	routes map[any]string
+	// Retries counts the attempts that were repeated. Each of them may still arrive.
+	Retries int
 
 	delayed    []*delayedRequest
 	deliveries sync.WaitGroup
@@ -192,6 +194,7 @@ func call[R kmsg.Response](ctx context.Context, c *Client, route any, req kmsg.R
 				return resp, errors.Join(err, retried)
 			}
 			retried = ErrRetried
+			c.Retries++
 			delete(c.routes, route)
 		}
 		if stopped := pause.For(ctx, backoff); stopped != nil {

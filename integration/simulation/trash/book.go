@@ -52,7 +52,8 @@ type incarnation struct {
 
 // partitionLog is what the clients have seen of a partition.
 type partitionLog struct {
-	values []string
+	// values holds the records of all reads by their offsets, including those of aborted transactions.
+	values map[int64]string
 	reads  []read
 	// lostFrom is set if a recovery has truncated the partition. It is the offset at which the partition then ended.
 	lostFrom *int64
@@ -62,8 +63,17 @@ type partitionLog struct {
 // read is a read of a whole partition.
 type read struct {
 	interval
-	records int
+	endOffset int64
 }
+
+// contents is what a read of a whole partition has returned. Markers and retention leave offsets without a value.
+type contents struct {
+	values    map[int64]string
+	endOffset int64
+}
+
+// Transaction is what the client knows about a transaction. Both fields are false if it is open or aborted.
+type Transaction struct{ commitRequested, committed bool }
 
 // commit is an attempt to commit an offset. Its interval does not end if the outcome is unknown.
 type commit struct {
@@ -91,12 +101,35 @@ type Write struct {
 	target       *ID // set if the write does not name its topic
 	acknowledged bool
 	offset       int64
+	// transaction is nil if the write is not transactional.
+	transaction *Transaction
+	// retried is set if an earlier attempt may arrive even after the acknowledgement, and in a later transaction.
+	retried bool
 	// recovered is set if a recovery has followed the write.
 	recovered bool
 	// deliveries holds the requests in which the queue returned the record. subscribed is set if one was in this
 	// recovery epoch, and accepted if the worker has tried to accept the record.
 	deliveries           []interval
 	subscribed, accepted bool
+}
+
+// inFlight returns the period in which an attempt of the write may have been stored.
+func (w *Write) inFlight() interval {
+	if !w.acknowledged || w.retried {
+		return interval{begin: w.begin}
+	}
+	return w.interval
+}
+
+// mustBeHidden reports whether no committed read may return the record yet.
+func (w *Write) mustBeHidden() bool {
+	return w.transaction != nil && !w.transaction.commitRequested && !w.retried
+}
+
+// mustBeVisible reports whether committed reads must return every stored copy of the record. A recovery aborts a
+// transaction whose marker was not uploaded.
+func (w *Write) mustBeVisible() bool {
+	return w.transaction == nil || w.transaction.committed && !w.retried && !w.recovered
 }
 
 // book records what the clients were told. It is not safe for concurrent use.
@@ -214,12 +247,8 @@ func (b *book) candidates(w *Write) (ids []ID) {
 	if w.target != nil {
 		return []ID{*w.target}
 	}
-	during := w.interval
-	if !w.acknowledged {
-		during.end = time.Time{} // a request that has failed may still arrive
-	}
 	for _, t := range b.tenures {
-		if t.name == w.Topic && t.overlaps(during) && !slices.Contains(ids, t.id) {
+		if t.name == w.Topic && t.overlaps(w.inFlight()) && !slices.Contains(ids, t.id) {
 			ids = append(ids, t.id)
 		}
 	}
@@ -227,24 +256,55 @@ func (b *book) candidates(w *Write) (ids []ID) {
 }
 
 // addRead records the values that a partition had from its start to its end.
-func (b *book) addRead(id ID, partition int32, during interval, values []string) {
+func (b *book) addRead(id ID, partition int32, during interval, got contents) {
 	if b.mayBeDropped(id) {
 		return
 	}
-	l := &b.topic(id).logs[partition]
-	for offset, v := range values {
-		if offset == len(l.values) {
-			l.values = append(l.values, v)
-		} else if l.values[offset] != v {
-			b.report(history.NotRestored, id, partition, "offset %d was %q, and is now %q", offset, l.values[offset], v)
+	l, compared := &b.topic(id).logs[partition], int64(0)
+	for _, r := range l.reads {
+		compared = max(compared, min(r.endOffset, got.endOffset))
+	}
+	all := make(map[int64]string)
+	maps.Copy(all, got.values)
+	maps.Copy(all, l.values)
+	for _, offset := range slices.Sorted(maps.Keys(all)) {
+		was, now := l.values[offset], got.values[offset]
+		// A node with stale metadata still serves the records that retention has deleted.
+		expired := (was == "" || now == "") && b.mayHaveExpired(b.byValue[all[offset]], during.end)
+		if offset < compared && was != now && !expired {
+			b.report(history.NotRestored, id, partition, "offset %d was %q, and is now %q", offset, was, now)
 			break
 		}
 	}
-	if i := slices.IndexFunc(l.reads, func(r read) bool { return r.records > len(values) && b.precedes(r.interval, during) }); i >= 0 {
+	if i := slices.IndexFunc(l.reads, func(r read) bool { return r.endOffset > got.endOffset && b.precedes(r.interval, during) }); i >= 0 {
 		earlier := l.reads[i]
-		b.report(history.NotRestored, id, partition, "it had %d records at %s, and now has %d", earlier.records, clock(earlier.end), len(values))
+		b.report(history.NotRestored, id, partition, "it ended at offset %d at %s, and now ends at %d",
+			earlier.endOffset, clock(earlier.end), got.endOffset)
 	}
-	l.reads = append(l.reads, read{during, len(values)})
+	l.values, l.reads = all, append(l.reads, read{during, got.endOffset})
+}
+
+// addCommittedRead compares a committed read that has just ended with the outcomes of the transactions.
+func (b *book) addCommittedRead(id ID, partition int32, got contents) {
+	if b.mayBeDropped(id) {
+		return
+	}
+	stored := b.topic(id).logs[partition].values
+	for _, offset := range slices.Sorted(maps.Keys(stored)) {
+		switch w, visible := b.byValue[stored[offset]], got.values[offset] != ""; {
+		case w == nil || offset >= got.endOffset:
+		case visible && w.mustBeHidden():
+			b.report(history.AbortedRead, id, partition, "offset %d is %q, whose transaction was not committed", offset, w.Value)
+		case !visible && w.mustBeVisible() && !b.mayHaveExpired(w, time.Now()):
+			b.report(history.NotRestored, id, partition, "a committed read lacks %q at offset %d", w.Value, offset)
+		}
+	}
+}
+
+// mayHaveExpired reports whether retention may have deleted a record by a given time. w may be nil. The margin covers
+// an object that was named before it got the record.
+func (b *book) mayHaveExpired(w *Write, at time.Time) bool {
+	return w != nil && b.cfg.Retention > 0 && at.Sub(w.begin) >= b.cfg.Retention*3/4
 }
 
 // mayBeDropped reports whether the shards may have dropped a topic. A node with stale metadata then finds it empty.
@@ -268,7 +328,11 @@ func (b *book) recover(topics []Topic, ends map[ID][Partitions]int64) {
 			l := &t.logs[number]
 			if l.commits = nil; ends != nil {
 				end := ends[id][number]
-				l.values, l.reads, l.lostFrom = l.values[:min(end, int64(len(l.values)))], nil, &end
+				l.lostFrom = &end
+				maps.DeleteFunc(l.values, func(offset int64, _ string) bool { return offset >= end })
+				for i := range l.reads {
+					l.reads[i].endOffset = min(l.reads[i].endOffset, end)
+				}
 			}
 		}
 		if ends != nil {

@@ -39,12 +39,30 @@ func (s story) write(offset int64, err error) *Write {
 	return w
 }
 
-func (s story) read(t Topic, writes ...*Write) {
-	var values []string
-	for _, w := range writes {
-		values = append(values, w.Value)
+// writeIn writes a record within a transaction, and commits that if asked to.
+func (s story) writeIn(offset int64, commit bool) *Write {
+	t := new(Transaction)
+	require.NoError(s.t, s.WriteIn(t, name, 0, func(string) (int64, bool, error) { return offset, false, nil }))
+	if commit {
+		require.NoError(s.t, s.Commit(t, func() error { return nil }))
 	}
-	s.book.addRead(t.ID, 0, interval{time.Now(), time.Now()}, values)
+	s.wait(2 * time.Second)
+	return s.book.writes[len(s.book.writes)-1]
+}
+
+// contentsOf returns the writes at consecutive offsets. nil stands for an offset without a record.
+func contentsOf(writes ...*Write) contents {
+	got := contents{make(map[int64]string), int64(len(writes))}
+	for offset, w := range writes {
+		if w != nil {
+			got.values[int64(offset)] = w.Value
+		}
+	}
+	return got
+}
+
+func (s story) read(t Topic, writes ...*Write) {
+	s.book.addRead(t.ID, 0, interval{time.Now(), time.Now()}, contentsOf(writes...))
 	s.wait(2 * time.Second)
 }
 
@@ -80,6 +98,37 @@ var stories = map[string]struct {
 	"a failed write is missing": {"", func(s story) {
 		s.write(0, errors.New("timeout"))
 		s.read(first)
+	}},
+	"a committed read omits an aborted record": {"", func(s story) {
+		aborted, committed := s.writeIn(0, false), s.writeIn(2, true)
+		s.read(first, aborted, nil, committed, nil)
+		s.book.addCommittedRead(first.ID, 0, contentsOf(nil, nil, committed, nil))
+	}},
+	"a committed read has an aborted record": {history.AbortedRead, func(s story) {
+		aborted := s.writeIn(0, false)
+		s.read(first, aborted, nil)
+		s.book.addCommittedRead(first.ID, 0, contentsOf(aborted, nil))
+	}},
+	"a committed read lacks a committed record": {history.NotRestored, func(s story) {
+		s.read(first, s.writeIn(0, true), nil)
+		s.book.addCommittedRead(first.ID, 0, contentsOf(nil, nil))
+	}},
+	"a new record is acknowledged as a duplicate": {history.NotRestored, func(s story) {
+		old := s.writeIn(0, true)
+		s.writeIn(0, true)
+		s.read(first, old, nil)
+	}},
+	"retention deletes old records": {"", func(s story) {
+		s.book.cfg.Retention = window
+		s.read(first, s.write(0, nil))
+		s.write(1, nil)
+		s.wait(window)
+		s.read(first, nil, nil)
+	}},
+	"retention deletes a recent record": {history.NotRestored, func(s story) {
+		s.book.cfg.Retention = window
+		s.write(0, nil)
+		s.read(first, nil)
 	}},
 	"an acknowledged record is missing": {history.NotRestored, func(s story) {
 		s.write(0, nil)

@@ -1,7 +1,9 @@
 package trash
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
 )
@@ -23,11 +25,12 @@ func (b *book) check() {
 				clock(t.goneAt), clock(t.keptUntil))
 		}
 		for number := range int32(Partitions) {
-			for offset, v := range t.logs[number].values {
+			for _, offset := range slices.Sorted(maps.Keys(t.logs[number].values)) {
+				v := t.logs[number].values[offset]
 				if b.byValue[v] == nil {
 					b.report(history.Phantom, id, number, "offset %d is %q, which was never written", offset, v)
 				}
-				found[v] = append(found[v], location{id, number, int64(offset)})
+				found[v] = append(found[v], location{id, number, offset})
 			}
 		}
 	}
@@ -64,7 +67,7 @@ func (b *book) checkWrite(w *Write, found []location) {
 			b.report(history.TrashWritten, at.id, at.partition, "offset %d is %q, although no node knew the topic as %s from %s to %s",
 				at.offset, w.Value, w.Topic, clock(w.begin), clock(w.end))
 		}
-		spansRestore := slices.ContainsFunc(b.restores, func(restore *interval) bool { return restore.overlaps(w.interval) })
+		spansRestore := slices.ContainsFunc(b.restores, func(restore *interval) bool { return restore.overlaps(w.inFlight()) })
 		if i > 0 && found[i-1].id == at.id && w.acknowledged && !spansRestore {
 			b.report(history.Duplicated, at.id, at.partition, "%q is at the offsets %d and %d", w.Value, found[i-1].offset, at.offset)
 		}
@@ -87,21 +90,28 @@ func (b *book) checkWrite(w *Write, found []location) {
 // mayHaveHeld reports whether a topic may have had an acknowledged record that no read has found.
 func (b *book) mayHaveHeld(id ID, w *Write) bool {
 	l := &b.topic(id).logs[w.Partition]
-	switch {
-	case w.recovered && l.lostFrom != nil && (w.offset < 0 || w.offset >= *l.lostFrom):
+	if w.recovered && l.lostFrom != nil && (w.offset < 0 || w.offset >= *l.lostFrom) {
 		return true
-	case w.offset >= 0 && w.offset < int64(len(l.values)):
-		return false
-	default:
-		return !slices.ContainsFunc(l.reads, func(r read) bool { return b.precedes(w.interval, r.interval) })
 	}
+	return !slices.ContainsFunc(l.reads, func(r read) bool {
+		covers := w.offset >= 0 && w.offset < r.endOffset || b.precedes(w.interval, r.interval)
+		return covers && !b.mayHaveExpired(w, r.end)
+	})
 }
 
 // skipped returns the first record of a partition that the worker has not accepted, if the queue consumes its topic.
-func (b *book) skipped(id ID, partition int32) (offset int, ok bool) {
-	values := b.topic(id).logs[partition].values
-	// A record that two topics have does not show which of them the queue consumes.
-	proves := func(v string) bool { w := b.byValue[v]; return w != nil && w.subscribed && len(b.candidates(w)) == 1 }
-	offset = slices.IndexFunc(values, func(v string) bool { w := b.byValue[v]; return w != nil && !w.accepted })
-	return offset, offset >= 0 && slices.ContainsFunc(values, proves)
+func (b *book) skipped(id ID, partition int32) (first int64, ok bool) {
+	values, consumed := b.topic(id).logs[partition].values, false
+	for _, offset := range slices.Sorted(maps.Keys(values)) {
+		w := b.byValue[values[offset]]
+		if w == nil {
+			continue
+		}
+		// A record that two topics have does not show which of them the queue consumes.
+		consumed = consumed || w.subscribed && len(b.candidates(w)) == 1
+		if !ok && !w.accepted && w.mustBeVisible() && !b.mayHaveExpired(w, time.Now()) {
+			first, ok = offset, true
+		}
+	}
+	return first, ok && consumed
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
 )
 
@@ -87,7 +88,11 @@ func (w *Workload) Operate(ctx context.Context, r *rand.Rand) error {
 
 // CreateTopic creates a topic, unless its name is taken.
 func (w *Workload) CreateTopic(ctx context.Context, name string) error {
-	resp, err := w.anyNode().CreateTopic(ctx, &streamhousev1.CreateTopicRequest{Name: name, Partitions: Partitions})
+	req := &streamhousev1.CreateTopicRequest{Name: name, Partitions: Partitions}
+	if w.cfg.Retention > 0 {
+		req.Config = map[string]string{fsm.ConfigRetentionMs: fmt.Sprint(w.cfg.Retention.Milliseconds())}
+	}
+	resp, err := w.anyNode().CreateTopic(ctx, req)
 	w.cfg.Logf("create %s: %x, %v", name, resp.GetTopic().GetUuid(), err)
 	return ignoreCode(err, codes.AlreadyExists)
 }

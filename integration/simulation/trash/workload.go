@@ -56,6 +56,7 @@ const (
 	AcceptedJobs       = "accepted jobs"
 	ReturnedOffsets    = "restores with committed offsets"
 	ReturnedQueues     = "restores with a queue"
+	Commits            = "committed transactions"
 )
 
 // Config configures a Workload.
@@ -64,6 +65,11 @@ type Config struct {
 	Conn func() grpc.ClientConnInterface
 	// Window is the nodes' --undelete-window.
 	Window time.Duration
+	// Retention is the retention.ms of all topics, unless it is 0.
+	Retention time.Duration
+	// Transactions is set if the caller writes transactions. The queue then reads only committed records, and so does a
+	// second read of the consumer.
+	Transactions bool
 	// Lease is how long an isolated leader may continue to serve reads.
 	Lease time.Duration
 	// Watched is set if the caller reports every change of the metadata with Observe. Otherwise, the workload lists the
@@ -118,6 +124,9 @@ func (w *Workload) Create(ctx context.Context) error {
 		}
 	}
 	config := map[string]string{groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.BackoffMs: "0"}
+	if w.cfg.Transactions {
+		config[groupconfig.IsolationLevel] = "read_committed"
+	}
 	_, err := w.anyNode().CreateQueue(ctx, &streamhousev1.CreateQueueRequest{Name: Queue, Topics: Names, Config: config})
 	if err := ignoreCode(err, codes.AlreadyExists); err != nil {
 		return fmt.Errorf("create queue %s: %w", Queue, err)
@@ -202,6 +211,30 @@ func (w *Workload) End(write *Write, offset int64, err error) {
 	})
 }
 
+// WriteIn records a write within a transaction. send stores the value. It returns the offset, and whether it has
+// made several attempts.
+func (w *Workload) WriteIn(t *Transaction, topic string, partition int32, send func(value string) (int64, bool, error)) error {
+	write := w.Begin("transactional", topic, partition)
+	w.update(func(*book) { write.transaction = t })
+	offset, retried, err := send(write.Value)
+	w.update(func(*book) { write.retried = retried })
+	w.End(write, offset, err)
+	return err
+}
+
+// Commit records the attempt to commit a transaction, all of whose writes must have been acknowledged.
+func (w *Workload) Commit(t *Transaction, commit func() error) error {
+	w.update(func(*book) { t.commitRequested = true })
+	err := commit()
+	w.cfg.Logf("commit: %v", err)
+	w.update(func(b *book) {
+		if t.committed = err == nil; t.committed {
+			b.counts[Commits]++
+		}
+	})
+	return err
+}
+
 // Write writes a record without a producer id.
 func (w *Workload) Write(ctx context.Context, topic string, partition int32) error {
 	write := w.Begin("plain", topic, partition)
@@ -225,59 +258,78 @@ func (w *Workload) Consume(ctx context.Context, name string) error {
 	id := ID(resp.GetTopic().GetUuid())
 	for _, p := range resp.GetTopic().GetPartitions() {
 		begin := time.Now()
-		values, err := n.readAll(ctx, name, p)
-		if w.cfg.Logf("read %s/%d of %s: %d records, %v", name, p.GetPartition(), id, len(values), err); err != nil {
+		got, err := w.readAll(ctx, n, name, p, streamhousev1.Isolation_ISOLATION_READ_UNCOMMITTED)
+		w.cfg.Logf("read %s/%d of %s: %d records below offset %d, %v", name, p.GetPartition(), id, len(got.values), got.endOffset, err)
+		if err != nil {
 			return err
 		}
-		w.update(func(b *book) { b.addRead(id, p.GetPartition(), interval{begin, time.Now()}, values) })
-		if err := errors.Join(w.fetchOffset(ctx, n, resp.GetTopic(), p), w.commit(ctx, n, resp.GetTopic(), p, len(values))); err != nil {
+		w.update(func(b *book) { b.addRead(id, p.GetPartition(), interval{begin, time.Now()}, got) })
+		if w.cfg.Transactions {
+			committed, err := w.readAll(ctx, n, name, p, streamhousev1.Isolation_ISOLATION_READ_COMMITTED)
+			if err != nil {
+				return err
+			}
+			w.update(func(b *book) { b.addCommittedRead(id, p.GetPartition(), committed) })
+		}
+		if err := errors.Join(w.fetchOffset(ctx, n, resp.GetTopic(), p), w.commit(ctx, n, resp.GetTopic(), p, got.endOffset)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// readAll returns the values of a partition by offset, up to the end that its leader reports.
-func (n node) readAll(ctx context.Context, topic string, p *streamhousev1.Partition) (values []string, _ error) {
-	ends, err := n.ListOffsets(ctx, &streamhousev1.ListOffsetsRequest{
-		Topic: topic, Partitions: []int32{p.GetPartition()}, Position: &streamhousev1.ListOffsetsRequest_Latest{Latest: true},
-	})
-	if err != nil {
-		return nil, err
+// readAll reads a partition up to the end that its leader reports.
+func (w *Workload) readAll(
+	ctx context.Context, n node, topic string, p *streamhousev1.Partition, isolation streamhousev1.Isolation,
+) (got contents, err error) {
+	req := &streamhousev1.ListOffsetsRequest{Topic: topic, Partitions: []int32{p.GetPartition()}, Isolation: isolation}
+	req.Position = &streamhousev1.ListOffsetsRequest_Latest{Latest: true}
+	got.values = make(map[int64]string)
+	got.endOffset, err = n.listOffset(ctx, req, p.GetId())
+	var next int64
+	if err == nil && w.cfg.Retention > 0 {
+		req.Position = &streamhousev1.ListOffsetsRequest_Earliest{Earliest: true}
+		next, err = n.listOffset(ctx, req, p.GetId())
 	}
-	end := ends.GetOffsets()[0]
-	if end.GetPartitionId() != p.GetId() {
-		return nil, errReplaced
-	}
-	for int64(len(values)) < end.GetOffset() {
-		resp, err := n.ConsumeRecordBatches(ctx, &streamhousev1.ConsumeRecordBatchesRequest{
-			Topic: topic, Partition: p.GetPartition(), PartitionId: p.GetId(), Offset: int64(len(values)), MaxWait: durationpb.New(time.Second),
+	for err == nil && next < got.endOffset {
+		var resp *streamhousev1.ConsumeRecordBatchesResponse
+		resp, err = n.ConsumeRecordBatches(ctx, &streamhousev1.ConsumeRecordBatchesRequest{
+			Topic: topic, Partition: p.GetPartition(), PartitionId: p.GetId(), Offset: next, MaxWait: durationpb.New(time.Second),
+			Isolation: isolation,
 		})
-		if err != nil {
-			return nil, err
-		}
-		if values, err = appendValues(values, resp.GetRecordBatches()); err != nil {
-			return nil, err
+		if err == nil {
+			next, err = max(next, resp.GetNextOffset()), got.add(resp.GetRecordBatches())
 		}
 	}
-	return values[:end.GetOffset()], nil
+	return got, err
 }
 
-// appendValues stores the values of record batches at their offsets. A gap becomes empty values, which no one has
-// written.
-func appendValues(values []string, data []byte) ([]string, error) {
+// listOffset returns the offset of the only partition of a request, which must have the given id.
+func (n node) listOffset(ctx context.Context, req *streamhousev1.ListOffsetsRequest, id uint64) (int64, error) {
+	resp, err := n.ListOffsets(ctx, req)
+	if err != nil {
+		return 0, err
+	}
+	if resp.GetOffsets()[0].GetPartitionId() != id {
+		return 0, errReplaced
+	}
+	return resp.GetOffsets()[0].GetOffset(), nil
+}
+
+// add stores the values of record batches that are below the end.
+func (c contents) add(data []byte) error {
 	batches, err := record.SplitStored(data)
 	for _, batch := range batches {
 		for r, err := range batch.All() {
 			if err != nil {
-				return nil, err
+				return err
 			}
-			if gap := int(r.Offset) - len(values); gap >= 0 {
-				values = append(append(values, make([]string, gap)...), string(r.Value))
+			if r.Offset < c.endOffset {
+				c.values[r.Offset] = string(r.Value)
 			}
 		}
 	}
-	return values, err
+	return err
 }
 
 func (w *Workload) fetchOffset(ctx context.Context, n node, t *streamhousev1.Topic, p *streamhousev1.Partition) error {
@@ -300,8 +352,8 @@ func (w *Workload) fetchOffset(ctx context.Context, n node, t *streamhousev1.Top
 	return nil
 }
 
-func (w *Workload) commit(ctx context.Context, n node, t *streamhousev1.Topic, p *streamhousev1.Partition, offset int) error {
-	c := commit{interval{begin: time.Now()}, int64(offset)}
+func (w *Workload) commit(ctx context.Context, n node, t *streamhousev1.Topic, p *streamhousev1.Partition, offset int64) error {
+	c := commit{interval{begin: time.Now()}, offset}
 	_, err := n.CommitOffset(ctx, &streamhousev1.CommitOffsetRequest{
 		Group: Group, Topic: t.GetName(),
 		Offsets: []*streamhousev1.CommittedOffset{{Partition: p.GetPartition(), PartitionId: p.GetId(), Offset: c.offset}},
@@ -328,6 +380,9 @@ func (w *Workload) Work(ctx context.Context, r *rand.Rand) error {
 			if write == nil {
 				b.report(history.Phantom, d.GetTopic(), d.GetPartition(), "the queue delivered %v, which was never written", d.GetRecord())
 				continue
+			}
+			if w.cfg.Transactions && write.mustBeHidden() {
+				b.report(history.AbortedRead, d.GetTopic(), d.GetPartition(), "the queue delivered %q, which was not committed", write.Value)
 			}
 			write.deliveries, write.subscribed = append(write.deliveries, interval{begin, time.Now()}), true
 			if len(write.deliveries) == 1 && r.IntN(5) == 0 {
