@@ -34,8 +34,6 @@ x-node-environment: &environment
   # The Compose network is private, so the nodes run without TLS.
   STREAMHOUSE_INSECURE: "true"
   STREAMHOUSE_BOOTSTRAP_EXPECT: "3"
-  # How long a deleted topic can be restored. The default is one hour. The setting requires release 0.6.0.
-  # STREAMHOUSE_UNDELETE_WINDOW: 24h
   STREAMHOUSE_OBJECT_STORE: file:///data/objects
 
 services:

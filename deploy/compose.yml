@@ -42,8 +42,6 @@ x-node-environment: &environment
   # The Compose network is private, so the nodes run without TLS.
   STREAMHOUSE_INSECURE: "true"
   STREAMHOUSE_BOOTSTRAP_EXPECT: "3"
-  # How long a deleted topic can be restored. The default is one hour. The setting requires release 0.6.0.
-  # STREAMHOUSE_UNDELETE_WINDOW: 24h
   STREAMHOUSE_OBJECT_STORE: s3://streamhouse/compose?region=us-east-1&endpoint=http://s3:7070&path_style=true
   LOG_FORMAT: json
   AWS_ACCESS_KEY_ID: streamhouse

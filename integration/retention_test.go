@@ -42,7 +42,9 @@ func TestConsumeBelowLogStartOffset(t *testing.T) {
 // The objects of a deleted topic are removed from the bucket, and the objects of other topics are kept.
 func TestJanitorDeletesObjectsOfDeletedTopic(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"upload-interval": "200ms", "object-grace": "2s"})})
+	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{
+		"upload-interval": "200ms", "object-grace": "2s", "undelete-window": "2s",
+	})})
 	countObjects := func() int {
 		list, err := c.Gateway.Objects(t.Context(), harness.Bucket, "test/")
 		require.NoError(t, err)

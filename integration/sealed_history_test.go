@@ -126,7 +126,7 @@ func startSealedHistory(t *testing.T) *sealedHistory {
 	t.Helper()
 	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: fastUploadFlags(map[string]string{
 		"shards": "1", "upload-interval": "100ms", "generation-interval": "1s", "page-entries": fmt.Sprint(sealedPageEntries),
-		"object-grace": "2s", "merge-bytes-per-second": "0", "scrub-interval": "2s",
+		"object-grace": "2s", "undelete-window": "2s", "merge-bytes-per-second": "0", "scrub-interval": "2s",
 		"log-retain-bytes": "0", "checkpoint-bytes": "1KiB", "tail-bytes": "0", // Reads must use the bucket.
 	})})
 	h := &sealedHistory{Cluster: c, t: t, brokers: c.ListenKafka(), started: time.Now().Add(20 * time.Minute).Truncate(time.Second)}

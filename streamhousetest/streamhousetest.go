@@ -169,7 +169,11 @@ func loadConfig(dir string, opts []Option) (config.Config, error) {
 			return config.Config{}, fmt.Errorf("%q is not a known setting; see streamhouse server --help, and omit the dashes", name)
 		}
 	}
-	return config.Load(config.Sources{Flags: o.settings})
+	cfg, err := config.Load(config.Sources{Flags: o.settings})
+	if _, given := o.settings["undelete-window"]; !given { // Tests delete many topics, whose records would fill the disk.
+		cfg.UndeleteWindow = min(cfg.UndeleteWindow, time.Hour)
+	}
+	return cfg, err
 }
 
 func (n *Node) awaitReady(ctx context.Context, server *node.Node) error {

@@ -48,6 +48,12 @@ func TestParallelNodesAreSeparateClusters(t *testing.T) {
 	}
 }
 
+func TestTrashLastsAnHour(t *testing.T) {
+	cfg, err := loadConfig(t.TempDir(), nil)
+	require.NoError(t, err)
+	require.Equal(t, time.Hour, cfg.UndeleteWindow)
+}
+
 func TestManualShowsTheTestedExample(t *testing.T) {
 	page, err := os.ReadFile("../docs/clients/testing.md")
 	require.NoError(t, err)

@@ -47,6 +47,7 @@ A node that is killed stays down, and the other nodes keep running. To start it 
 Enter or send SIGUSR1 to this command. If you run the command again with the same directory,
 the cluster restarts with its data. Flags after -- are passed to every node. A single
 node runs with --group-initial-delay 0s, so that a new consumer group starts immediately.
+Deleted topics stay in the trash for only an hour.
 
 The container image sets $STREAMHOUSE_DEV_HOST to 0.0.0.0. The nodes then listen on all
 addresses without any security, and advertise 127.0.0.1 for ports that are published to

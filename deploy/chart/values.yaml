@@ -88,8 +88,6 @@ mirrorSecret: ""
 # number of shards of a new cluster, so that it does not grow with replicas.
 settings:
   log-format: json
-  # How long a deleted topic can be restored. The default is one hour. Releases before 0.6.0 reject this setting.
-  # undelete-window: 24h
 # Additional environment variables, such as OTEL_EXPORTER_OTLP_ENDPOINT.
 extraEnv: []
 

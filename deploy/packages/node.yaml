@@ -13,8 +13,6 @@ data-dir: /var/lib/streamhouse
 #join: [10.0.0.2:7946, 10.0.0.3:7946]
 #bootstrap-expect: 3
 #object-store: s3://logs/prod?region=eu-central-1
-# How long a deleted topic can be restored. The default is one hour. Releases before 0.6.0 reject this setting.
-#undelete-window: 24h
 
 # Create these files with "streamhouse tls init". They must be readable by the group streamhouse.
 #tls-ca-file: /etc/streamhouse/tls/ca.crt

@@ -61,6 +61,7 @@ func startCluster(t *testing.T) *cluster {
 	c.Cluster = harness.NewCluster(t, harness.Options{Plaintext: true, Network: true, Flags: map[string]string{
 		"shards": strconv.Itoa(initialShards), "upload-interval": "1s", "object-grace": objectGrace.String(), "disk-min-free": "0",
 		"checkpoint-bytes": "256KiB", "log-retain-bytes": "64KiB", "tail-bytes": "1MiB", "cache-bytes": "32MiB",
+		"undelete-window": objectGrace.String(),
 		// The janitor's rounds are 7.5 s apart, and each opens a generation. An upload thus has at least that long before it
 		// must be repeated, which exceeds a fault of the store.
 		"generation-interval": "5s", "page-entries": "4",

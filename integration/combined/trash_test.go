@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// objectGrace is also the default undelete window.
+	// objectGrace is also the undelete window.
 	objectGrace = 30 * time.Second
 	// kafkaProducer keeps running while its topics are deleted, recreated and replaced.
 	kafkaProducer = "franz"

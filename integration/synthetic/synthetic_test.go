@@ -28,7 +28,7 @@ func newSmallHistory(t *testing.T) *Cluster {
 	shape := Busy(2000, 12*time.Hour)
 	shape.Partitions, shape.BytesPerSecond, shape.PageEntries = 8, 1_600_000, 16
 	c := NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{
-		"shards": "2", "object-grace": "1s", "scrub-bytes-per-second": "0",
+		"shards": "2", "object-grace": "1s", "undelete-window": "1s", "scrub-bytes-per-second": "0",
 	}})
 	c.AddHistory(shape)
 	return c

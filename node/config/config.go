@@ -238,7 +238,7 @@ func (c *Config) tuningSettings() []setting {
 
 		{"replace-after", duration(&c.ReplaceAfter, time.Second, 30*24*time.Hour), "10m", "move a node's replicas to a spare node after the node has been down for this long"},
 		{"object-grace", duration(&c.ObjectGrace, time.Second, 365*24*time.Hour), "1h", "time to wait before deleting an object that is no longer referenced"},
-		{"undelete-window", duration(&c.UndeleteWindow, 0, maxUndeleteWindow), "", "time during which a deleted topic can be restored, and a reset of a group's offsets undone; 0 makes both permanent (default: --object-grace, but at most --purge-within)"},
+		{"undelete-window", duration(&c.UndeleteWindow, 0, maxUndeleteWindow), "", "time during which a deleted topic can be restored, and a reset of a group's offsets undone; 0 makes both permanent (default: 24h, but at most --purge-within)"},
 		{"generation-interval", duration(&c.GenerationInterval, time.Second, 24*time.Hour), "1h", "time after which new objects get the next generation in their names; an upload that takes longer may be repeated"},
 		{"page-entries", numberFrom(&c.PageEntries, 2, 4096), "4096", "number of old manifest entries that one page in the object store holds; lower values are for tests"},
 
@@ -264,6 +264,9 @@ func (c *Config) tuningSettings() []setting {
 }
 
 const maxUndeleteWindow = 30 * 24 * time.Hour
+
+// defaultUndeleteWindow lets an operator undo in the morning what a nightly job has done.
+const defaultUndeleteWindow = 24 * time.Hour
 
 // Error describes an invalid setting.
 type Error struct {

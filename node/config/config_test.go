@@ -34,7 +34,7 @@ func loadWith(t *testing.T, flags map[string]string, environ []string, yaml stri
 
 func TestDefaultUndeleteWindowDelaysNoDeadline(t *testing.T) {
 	for yaml, want := range map[string]time.Duration{
-		"object-grace: 5s": 5 * time.Second, "purge-within: 1m": time.Minute, "object-grace: 90d\npurge-within: 90d": maxUndeleteWindow,
+		"object-grace: 5s": 24 * time.Hour, "purge-within: 1m": time.Minute, "purge-within: 90d": 24 * time.Hour,
 		"undelete-window: 0": 0, "undelete-window: 48h": 48 * time.Hour,
 	} {
 		c, err := loadWith(t, map[string]string{"node-id": "n1"}, nil, yaml)
@@ -56,7 +56,7 @@ func TestLoadDefaults(t *testing.T) {
 		Settings: shard.Settings{
 			UploadBytes: 64 << 20, UploadMemoryBytes: 320 << 20, MaxCommitDelay: 16 * time.Millisecond, UploadInterval: time.Minute, GroupOffsetsRetention: 7 * 24 * time.Hour, TransactionalIDRetention: 7 * 24 * time.Hour,
 			CheckpointBytes: 256 << 20, LogRetainBytes: 256 << 20, LogRetainAge: 24 * time.Hour, LogMaxBytes: 8 << 30, DiskMinFree: 1 << 30, TailBytes: 256 << 20,
-			GroupInitialDelay: 500 * time.Millisecond, UndeleteWindow: time.Hour,
+			GroupInitialDelay: 500 * time.Millisecond, UndeleteWindow: 24 * time.Hour,
 		},
 		CacheBytes: 256 << 20, MaxInflightBytes: 64 << 20,
 		MaxRecordBytes: 8 << 20, MaxRequestBytes: 16 << 20,

@@ -175,7 +175,7 @@ func (c *Config) complete(src Sources, env map[string]string, file map[string]fi
 		c.BootstrapExpect = 1
 	}
 	if _, _, given := lookup("undelete-window", src.Flags, env, file, ""); !given { // so that it delays no deadline of a deletion
-		c.UndeleteWindow = min(c.ObjectGrace, c.PurgeWithin, maxUndeleteWindow)
+		c.UndeleteWindow = min(defaultUndeleteWindow, c.PurgeWithin)
 	}
 	if c.LowMemory {
 		if err := c.applyLowMemory(); err != nil {

@@ -230,6 +230,9 @@ func (c *Config) serverArgs(n *Node, all []*Node) []string {
 	if c.Nodes == 1 && os.Getenv("STREAMHOUSE_GROUP_INITIAL_DELAY") == "" { // One node usually serves tests, which each start a group.
 		args = append(args, "--group-initial-delay", "0s")
 	}
+	if !c.choosesWindow() { // Tests delete many topics, whose records would fill the disk.
+		args = append(args, "--undelete-window", "1h")
+	}
 	if c.TLS {
 		args = append(args, "--tls-node-name", certs.DefaultNodeName(certClusterName))
 		for name, path := range c.tlsDir().NodeFlags() {
@@ -246,4 +249,12 @@ func (c *Config) serverArgs(n *Node, all []*Node) []string {
 		args = append(args, "--join", strings.Join(others, ","))
 	}
 	return append(args, c.ServerArgs...)
+}
+
+// choosesWindow reports whether the user has set the undelete window, or the deadline that limits its default.
+func (c *Config) choosesWindow() bool {
+	return os.Getenv("STREAMHOUSE_UNDELETE_WINDOW") != "" || os.Getenv("STREAMHOUSE_PURGE_WITHIN") != "" ||
+		slices.ContainsFunc(c.ServerArgs, func(arg string) bool {
+			return strings.HasPrefix(arg, "--undelete-window") || strings.HasPrefix(arg, "--purge-within")
+		})
 }

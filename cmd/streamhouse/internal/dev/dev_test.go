@@ -263,3 +263,15 @@ func TestOnlyASingleNodeStartsGroupsImmediately(t *testing.T) {
 		require.Equal(t, want, flagValue(c.serverArgs(c.nodes()[0], c.nodes()), "group-initial-delay"))
 	}
 }
+
+func TestTrashLastsAnHourUnlessTheUserChooses(t *testing.T) {
+	window := func(args ...string) string {
+		c := Config{Nodes: 1, ServerArgs: args}
+		return flagValue(c.serverArgs(c.nodes()[0], c.nodes()), "undelete-window")
+	}
+	require.Equal(t, "1h", window())
+	require.Equal(t, "2h", window("--undelete-window", "2h"))
+	require.Empty(t, window("--purge-within=1m"), "a longer window would delay that deadline")
+	t.Setenv("STREAMHOUSE_UNDELETE_WINDOW", "0")
+	require.Empty(t, window())
+}
