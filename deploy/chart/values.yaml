@@ -93,7 +93,7 @@ extraEnv: []
 
 resources:
   requests: {cpu: "1", memory: 2Gi}
-  # The memory limit must be in Mi or Gi. GOMEMLIMIT is set to 90% of it. It must cover cache-bytes, merge-memory and the
+  # A node keeps its heap below 90% of the memory limit, also after a resize. That must cover cache-bytes, merge-memory and the
   # other settings in docs/operating/sizing.md.
   limits: {memory: 3Gi}
 

@@ -2,6 +2,7 @@ package chart_test
 
 import (
 	"crypto/x509"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -47,7 +48,9 @@ func TestValuesConfigureNode(t *testing.T) {
 	require.True(t, cfg.HTTPAPI)
 	require.Equal(t, "a", cfg.Zone)
 	require.Equal(t, "streamhouse-0.streamhouse-nodes.logs.svc.example.test", cfg.AdvertiseAddr)
-	require.Subset(t, environ(t, &r.statefulSet(t).Spec.Template.Spec.Containers[0], ""), []string{"GOMEMLIMIT=9216MiB", "GOGC=200"})
+	env := environ(t, &r.statefulSet(t).Spec.Template.Spec.Containers[0], "")
+	require.Contains(t, env, "GOGC=200")
+	require.NotContains(t, fmt.Sprint(env), "GOMEMLIMIT", "a fixed limit would keep the node from following a resize")
 }
 
 func TestShardsGrowWithTheNodesByDefault(t *testing.T) {
@@ -84,7 +87,6 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 	for set, want := range map[string]string{
 		"replicas=2":                             "/replicas",
 		"replica=3":                              "'replica' not allowed",
-		"resources.limits.memory=2G":             "/resources/limits/memory",
 		"objectStore.url=file:///data":           "/objectStore/url",
 		"objectStore.url=":                       "set objectStore.url",
 		"tls.nodeSecret=":                        "set tls.nodeSecret or",

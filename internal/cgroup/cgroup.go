@@ -77,26 +77,35 @@ func (r *Reader) CPU() (cpu CPU) {
 // throttled returns the time for which a cgroup was stopped. The kernel adds up the time of all CPUs, so its figure can
 // be a multiple of the periods in which the cgroup was throttled.
 func throttled(stat string, period time.Duration) time.Duration {
-	values := make(map[string]time.Duration)
+	value := func(key string) time.Duration { return time.Duration(parse(statValue(stat, key))) }
+	sum := max(value("throttled_time"), value("throttled_usec")*time.Microsecond) // v1 has the first key, and v2 the second.
+	return max(min(sum, value("nr_throttled")*period), 0)
+}
+
+// statValue returns the value of a key in a file that has a key and a value on each line, or "" if the key is missing.
+func statValue(stat, key string) string {
 	for line := range strings.Lines(stat) {
-		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
-		values[key] = time.Duration(parse(value))
+		if k, value, _ := strings.Cut(strings.TrimSpace(line), " "); k == key {
+			return value
+		}
 	}
-	sum := max(values["throttled_time"], values["throttled_usec"]*time.Microsecond) // v1 has the first key, and v2 the second.
-	return max(min(sum, values["nr_throttled"]*period), 0)
+	return ""
 }
 
 // MemoryLimit returns the tightest memory limit of the process's cgroup and its ancestors in bytes, or 0 if there is
 // none.
 func (r *Reader) MemoryLimit() (limit int64) {
 	dirs, v2 := r.dirs("memory")
-	files := []string{"memory.limit_in_bytes"}
-	if v2 {
-		files = []string{"memory.max", "memory.high"} // Above the second, the kernel stalls the process.
-	}
 	for _, dir := range dirs {
-		for _, name := range files {
-			if bytes := parse(read(dir, name)); bytes > 0 && bytes < unlimitedBytes && (limit == 0 || bytes < limit) {
+		var texts []string
+		if v2 {
+			texts = []string{read(dir, "memory.max"), read(dir, "memory.high")} // Above the second, the kernel stalls the process.
+		} else {
+			// The second includes the ancestors that a container cannot see.
+			texts = []string{read(dir, "memory.limit_in_bytes"), statValue(read(dir, "memory.stat"), "hierarchical_memory_limit")}
+		}
+		for _, text := range texts {
+			if bytes := parse(text); bytes > 0 && bytes < unlimitedBytes && (limit == 0 || bytes < limit) {
 				limit = bytes
 			}
 		}

@@ -65,6 +65,11 @@ func TestLimits(t *testing.T) {
 			"cg/cpu,cpuacct/cpu.cfs_quota_us": "10000", "cg/cpu,cpuacct/cpu.cfs_period_us": "100000",
 			"cg/cpu,cpuacct/cpu.stat": "nr_throttled 3\nthrottled_time 250000000", "cg/memory/memory.limit_in_bytes": "268435456",
 		}, CPU{0.1, 250 * time.Millisecond}, 256 << 20},
+		"v1 with a limit on a parent that is not mounted": {files{
+			"proc/7/mountinfo": "33 23 0:29 /pod/app /cg rw - cgroup cgroup rw,memory", "proc/7/cgroup": "4:memory:/pod/app",
+			"cg/memory.limit_in_bytes": "9223372036854771712",
+			"cg/memory.stat":           "cache 4096\nhierarchical_memory_limit 536870912\nhierarchical_memsw_limit 1073741824",
+		}, CPU{}, 512 << 20},
 		"v1 without limits, beside an empty v2": {files{
 			"proc/7/mountinfo": unified + "\n32 23 0:28 / /cpu rw - cgroup cgroup rw,cpu\n33 23 0:29 / /memory rw - cgroup cgroup rw,memory",
 			"proc/7/cgroup":    "2:memory:/a\n1:cpu:/a\n0::/", "cg/cpu.max": "1000 100000",

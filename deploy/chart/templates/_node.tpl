@@ -26,11 +26,6 @@
 - name: GOOGLE_APPLICATION_CREDENTIALS
   value: /etc/streamhouse/google/key.json
 {{- end }}
-{{- with ((.Values.resources).limits).memory }}
-{{- $mebibytes := mul (regexFind "[0-9]+" .) (ternary 1024 1 (hasSuffix "Gi" .)) }}
-- name: GOMEMLIMIT
-  value: {{ div (mul $mebibytes 9) 10 }}MiB
-{{- end }}
 {{- range .Values.extraEnv }}
 - {{ toJson . }}
 {{- end }}
