@@ -28,11 +28,17 @@ const (
 	idleTick    = 50 * time.Millisecond
 )
 
+// clientPingTimeout is how long a client may take to answer a ping. The ping waits behind the records that were sent
+// before it. A proxy such as nginx allows more of those than the socket buffers hold, and reads them only as fast as its
+// own client does, so a late answer says nothing about the connection. TCP detects a dead host sooner, because that host
+// does not acknowledge the ping. If a stalled client holds memory that others need, package inflight disconnects it.
+const clientPingTimeout = time.Hour
+
 // clientServerOptions returns the options of the client-facing server, other than interceptors and limits.
 func clientServerOptions() []grpc.ServerOption {
 	return append(protocodec.ServerOptions(),
 		grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: clientPingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ConnectionTimeout(10*time.Second),
 	)
