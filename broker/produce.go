@@ -268,11 +268,17 @@ func groupByPartition(records []record.Record, assigned []int32) (numbers []int3
 	if len(assigned) > 0 && slices.Min(assigned) == slices.Max(assigned) {
 		return assigned[:1], map[int32][]record.Record{assigned[0]: records}
 	}
-	byNumber = make(map[int32][]record.Record)
-	for i, number := range assigned {
-		if _, ok := byNumber[number]; !ok {
+	counts := make(map[int32]int) // Growing slices would allocate several times the size of the records.
+	for _, number := range assigned {
+		if counts[number]++; counts[number] == 1 {
 			numbers = append(numbers, number)
 		}
+	}
+	byNumber = make(map[int32][]record.Record, len(numbers))
+	for _, number := range numbers {
+		byNumber[number] = make([]record.Record, 0, counts[number])
+	}
+	for i, number := range assigned {
 		byNumber[number] = append(byNumber[number], records[i])
 	}
 	return numbers, byNumber

@@ -44,6 +44,7 @@ var areas = []area{
 	{"internal/clustertime", 0},
 	{"internal/storedtime", 1},
 	{"internal/deadletter", 1},
+	{"internal/decodecost", 1},
 	{"internal/sampling", 0},
 	{"internal/topiclabel", 0},
 	{"internal/buffers", 0},

@@ -225,7 +225,7 @@ func (c *Config) tuningSettings() []setting {
 		{"low-memory", boolean(&c.LowMemory), "false", "use defaults for tests and development that fit into 256 MiB: one shard per node, and small caches and uploads"},
 		{"cache-bytes", size(&c.CacheBytes, mib, 1024*tib), "256MiB", "memory for caching blocks read from the object store"},
 		{"tail-bytes", size(&c.TailBytes, 0, 1024*tib), "256MiB", "memory for caching the newest records of all shards"},
-		{"max-inflight-bytes", size(&c.MaxInflightBytes, mib, tib), "64MiB", "memory limit for in-flight requests, and a separate limit of the same size for unread responses; requests beyond it wait or are rejected"},
+		{"max-inflight-bytes", size(&c.MaxInflightBytes, mib, tib), "64MiB", "memory limit for in-flight requests, and separate limits of the same size for their decoded form and for unread responses; requests beyond it wait or are rejected"},
 
 		{"max-record-bytes", size(&c.MaxRecordBytes, kib, 32*mib), "8MiB", "maximum size of a record"},
 		{"max-request-bytes", size(&c.MaxRequestBytes, 64*kib, 48*mib), "16MiB", "maximum size of a request"},

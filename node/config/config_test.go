@@ -16,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/internal/decodecost/costtest"
 	"github.com/streamhouse/streamhouse/internal/doctest"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -411,5 +412,16 @@ func TestNonLoopbackListenerRequiresCredentials(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, mode, c.InitialSecurity)
 		require.Equal(t, !c.Insecure, c.NeedsCredentials())
+	}
+}
+
+func TestFileOfEmptyElementsIsRejectedUnparsed(t *testing.T) {
+	for count, want := range map[int]string{1 << 18: "too many elements", maxFileBytes: "larger than the limit of 4MiB"} {
+		path := filepath.Join(t.TempDir(), "node.yaml")
+		require.NoError(t, os.WriteFile(path, []byte("join: ["+strings.Repeat("0,", count)+"]"), 0o600))
+		costtest.RequireProportional(t, 2*count, func() {
+			_, err := readFile(path)
+			require.ErrorContains(t, err, want)
+		})
 	}
 }

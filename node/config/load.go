@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/internal/spelling"
+	"github.com/streamhouse/streamhouse/internal/units"
 )
 
 // Setting describes one setting for help and documentation.
@@ -268,6 +271,9 @@ type fileValue struct {
 	line int
 }
 
+// maxFileBytes limits the configuration file.
+const maxFileBytes = 4 << 20
+
 // readFile reads a YAML file that contains one mapping from setting names to scalars or lists of scalars.
 func readFile(path string) (map[string]fileValue, error) {
 	if path == "" {
@@ -278,9 +284,19 @@ func readFile(path string) (map[string]fileValue, error) {
 		return nil, fmt.Errorf("--config: %w", err)
 	}
 	defer func() { _ = f.Close() }()
+	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if err != nil {
+		return nil, fileError(path, err)
+	}
+	if len(text) > maxFileBytes {
+		return nil, &Error{Setting: path, Problem: "is larger than the limit of " + units.FormatSize(maxFileBytes)}
+	}
+	if err := decodecost.Check("the file", len(text), decodecost.YAML(text)); err != nil {
+		return nil, &Error{Setting: path, Problem: err.Error()}
+	}
 
 	var doc yaml.Node
-	dec := yaml.NewDecoder(f)
+	dec := yaml.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil
 	} else if err != nil {
