@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -109,4 +110,8 @@ func TestRepeatedQueriesAreDropped(t *testing.T) {
 	req := &kmsg.DescribeGroupsRequest{Groups: append(slices.Repeat([]string{"a"}, 1000), "b")}
 	dropRepeatedQueries(req)
 	require.Equal(t, append(slices.Repeat([]string{"a"}, 1+maxRepeatedQueries), "b"), req.Groups)
+}
+
+func TestErrorOfEachPartitionDoesNotRepeatALongName(t *testing.T) {
+	require.Less(t, len(locate.TopicNotFound(strings.Repeat("t", 32_000)).Message), 300)
 }
