@@ -73,7 +73,7 @@ func (l *targetList) add(t Target) error {
 	return nil
 }
 
-// maxColumns is far above the columns of a valid file. The CSV reader needs a hundred bytes for each, even an empty one.
+// maxColumns is far above the columns of a valid file. The CSV reader needs a hundred bytes even for an empty one.
 const maxColumns = 1000
 
 func checkColumns(data []byte) error {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// slotBytes is what an element needs apart from its struct: its place in a growing slice, and the allocator's rounding.
+	// slotBytes is what an element needs apart from its struct: its place in a growing slice, and some rounding.
 	slotBytes = 32
 	// entryBytes is what an entry needs in a growing map.
 	entryBytes = 96
@@ -59,7 +59,7 @@ var encodedFields = map[protoreflect.FullName]proto.Message{
 
 var layouts sync.Map // reflect.Type → *layout
 
-// measure returns the cost of decoding b into a message of the type of m. It allocates only on the first call for a type.
+// measure returns the cost of decoding b into a message of the type of m. It allocates only once for each type.
 func measure(b []byte, m proto.Message) (c cost, err error) {
 	l, ok := layouts.Load(reflect.TypeOf(m))
 	if !ok {

@@ -154,8 +154,8 @@ func keywordsOf(object []byte) keywords {
 	return found
 }
 
-// typeOfJSON returns "" for a schema that is valid in both languages, such as {"type":"string"}. It follows the items of
-// at most depth arrays.
+// typeOfJSON returns "" for a schema that is valid in both languages, such as {"type":"string"}. It follows the items
+// of at most depth arrays.
 func typeOfJSON(value []byte, depth int) schema.Type {
 	switch byte(jsontext.Value(value).Kind()) {
 	case '"', '[':

@@ -1,0 +1,88 @@
+package integration_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
+)
+
+const (
+	// costRequestBytes is the node's limit on requests. It is small, because the test sends hundreds of that size.
+	costRequestBytes = 1 << 20
+	// costMemoryBytes is the cap on the node's memory.
+	costMemoryBytes = 640 << 20
+	// garbageFactor converts a limit on memory into one on allocations, which the node's metrics can attribute to one
+	// request. A slice that grows by appending allocates five times its size, but most of that is garbage immediately.
+	garbageFactor = 3
+	// costName is the name of the topic that exists, and the value of every string that a shape needs.
+	costName = "t"
+)
+
+// shape is a request in which one list is as long as possible.
+type shape struct {
+	name string
+	// elements is how many elements fit into a request of size bytes.
+	elements, size int
+	// allowance is how many bytes the node may allocate regardless of the size.
+	allowance int
+	// send sends a request with that many elements, padded to size. It reports whether the node has rejected the request
+	// for its cost.
+	send func(ctx context.Context, elements int) (tooExpensive bool)
+}
+
+// Every list in every request is filled with the shortest elements, up to the size limit. The list is then halved until
+// the node decodes it, which is the most that a client can make the node spend. The shapes come from the definitions of
+// the protocols, so a new request or field is covered without a change here.
+func TestCostliestRequestsTakeMemoryInProportion(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: stableLeaderFlags(map[string]string{
+		"shards": "1", "http-api": "true", "max-request-bytes": fmt.Sprint(costRequestBytes), "max-record-bytes": "512KiB",
+	})})
+	kafka, n := c.ListenKafka()[0], c.Nodes[0]
+	c.Start()
+	c.WaitInSync(syncTimeout)
+	c.CreateTopic(costName, 1, nil)
+	if os.Getenv(harness.EnvRace) != "1" { // the race detector multiplies memory usage
+		require.NoError(t, unix.Prlimit(n.Process().PID(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: costMemoryBytes, Max: costMemoryBytes}, nil))
+	}
+
+	allocated := func() int { return int(n.MustScrape(t).Sum("go_memstats_alloc_bytes_total", nil)) }
+	check := func(t *testing.T, shapes []shape, atLeast int) {
+		t.Helper()
+		require.GreaterOrEqual(t, len(shapes), atLeast, "too few shapes were derived")
+		before := allocated()
+		for _, s := range shapes {
+			requests, sent := 1, time.Now()
+			for elements := s.elements; s.send(callContext(t), elements); elements /= 2 {
+				require.Positive(t, elements, "%s is rejected even without elements", s.name)
+				requests++
+			}
+			require.True(t, n.Running(), "%s has ended the node", s.name)
+			after := allocated()
+			// The node has only read the requests that it has rejected.
+			limit := garbageFactor*(decodecost.MaxRatio*s.size+decodecost.AllowanceBytes+s.allowance) + 2*requests*s.size
+			if os.Getenv(harness.EnvRace) != "1" {
+				assert.Less(t, after-before, limit, "%s allocated %d times its size", s.name, (after-before)/s.size)
+			}
+			t.Logf("%s: %d times its size in %d requests and %s", s.name, (after-before)/s.size, requests, time.Since(sent))
+			before = after
+		}
+	}
+	t.Run("HTTP", func(t *testing.T) { check(t, httpShapes(t, n), 30) })
+	t.Run("gRPC", func(t *testing.T) { check(t, grpcShapes(t, n), 60) })
+	t.Run("Kafka", func(t *testing.T) { check(t, kafkaShapes(t, kafka), 60) })
+
+	c.CreateTopic("after", 1, nil)
+	_, err := produce(callContext(t), n, "after", 0, "v", streamhousev1.Acks_ACKS_QUORUM)
+	require.NoError(t, err)
+}
