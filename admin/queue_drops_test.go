@@ -76,6 +76,12 @@ func TestDefaultQueueReportsItsAutomaticLettersAndTheirDeletion(t *testing.T) {
 		require.Nil(t, f.dropped())
 		require.ErrorContains(t, errorOf(f.AlterOneTopic(t.Context(), TopicChange{Name: name, Partitions: 2})), "reserved")
 
+		for _, id := range f.jobs.PartitionIDs {
+			f.Meta.MustApply(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: id, LogStartOffset: 3}))
+		}
+		lower := TopicChange{Name: "jobs", Set: map[string]string{fsm.ConfigRetentionMs: "1000"}}
+		require.ErrorContains(t, errorOf(f.AlterOneTopic(t.Context(), lower)), "and its dead letters", "only the letters are left")
+
 		id, _ := f.Meta.View().PartitionID(name, 0)
 		f.Meta.MustApply(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: id, LogStartOffset: 6}))
 		<-time.After(5 * time.Second)

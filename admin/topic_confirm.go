@@ -29,7 +29,12 @@ func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.
 		return err
 	}
 	records, known := a.countOffsets(ctx, view, t)
-	if known && records == 0 {
+	var letters int64
+	if dead, ok := view.LetterTopic(t); ok { // They follow the topic's limits, and may have outlived all of its records.
+		n, counted := a.countOffsets(ctx, view, dead)
+		letters, known = n, known && counted
+	}
+	if known && records+letters == 0 {
 		return nil
 	}
 	change, effect := "this change", "its records"
@@ -40,6 +45,9 @@ func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.
 		}
 		change = "changing " + strings.Join(phrases, " and ")
 		effect = describeExpiry(controller.ExpiredOffsets(view, next, time.Now()), records, known)
+	}
+	if letters > 0 {
+		effect += ", and its dead letters"
 	}
 	return reason.New(reason.ConfirmationRequired, "%s needs a confirmation, because topic %s can permanently lose %s", change, t.Name, effect)
 }

@@ -210,3 +210,13 @@ func TestLettersExpireWithTheirOriginalsUnlessTheQueueRetainsThem(t *testing.T) 
 		require.EqualValues(t, 1, f.helperStats("q", f.automaticLetters("jobs")).Drops.OfLetters().Deleted)
 	})
 }
+
+func TestLettersOfAnUnknownQueueDoNotExpireWithTheirOriginals(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		f.failInTurn(nil)
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: "q", Id: 2, Delete: true}))
+		f.deleteJobs(f.ids[1], 1, false)
+		f.runKeeper()
+		require.Equal(t, []string{"a", "b", "c"}, f.readableLetters("jobs"))
+	})
+}

@@ -139,7 +139,9 @@ func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedR
 			continue
 		}
 		if _, known := retains[l.Queue]; !known {
-			retains[l.Queue] = groupconfig.ShareOf(e.view.GroupConfig(l.Queue)).RetainLetters
+			// A recovery without a backup loses the queue, which must still find its letters once it has been recreated.
+			_, exists := e.view.ShareGroup(l.Queue)
+			retains[l.Queue] = !exists || groupconfig.ShareOf(e.view.GroupConfig(l.Queue)).RetainLetters
 		}
 		switch gone := l.Offset < ref.Partition.LogStart; {
 		case gone && wasErased(e.letters.Erasure, &l):
