@@ -26,7 +26,11 @@ func (a *Queues) accountForReset(ctx context.Context, view *fsm.View, c *metav1.
 			LastMs: d.GetLastMs(), UnusableDueTimes: p.GetUnusableDueTimes(),
 		}
 		// Without a count from the leader, all offsets that are not known to be settled count, so that no drop goes unreported.
-		switch unknown := saved.Settled().CountMissing(p.GetStartOffset(), o.GetOffset()); {
+		settled := saved.Settled()
+		if stored, ok := view.Partition(o.GetPartitionId()); ok {
+			settled = settled.Union(stored.OffsetGaps)
+		}
+		switch unknown := settled.CountMissing(p.GetStartOffset(), o.GetOffset()); {
 		case p.GetUnavailable() && unknown > 0:
 			drops.Skipped, drops.LastMs = drops.Skipped+unknown, clustertime.Now().UnixMilli()
 		case !accounts && drops.Skipped == 0: // The leader may be too old to count.

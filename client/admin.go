@@ -239,3 +239,25 @@ func (a *Admin) ListOffsets(ctx context.Context, topic string, at Position, part
 	}
 	return out, nil
 }
+
+// OffsetGap is a range of offsets that a recovery or a forced promotion has skipped. It has no records.
+type OffsetGap struct {
+	// Start is the first offset of the gap, and End is the offset after it.
+	Start, End int64
+}
+
+// OffsetGaps returns the offset gaps of the given partitions of a topic, or of all partitions if none are given. Those
+// of one partition are in ascending order. Subtract them from a difference of offsets to estimate a number of records.
+func (a *Admin) OffsetGaps(ctx context.Context, topic string, partitions ...int32) (map[int32][]OffsetGap, error) {
+	offsets, err := a.c.findOffsets(ctx, topic, LogStart, partitions...)
+	if err != nil {
+		return nil, fmt.Errorf("list offset gaps of %s: %w", topic, err)
+	}
+	out := make(map[int32][]OffsetGap)
+	for _, o := range offsets {
+		for _, g := range o.GetGaps() {
+			out[o.GetPartition()] = append(out[o.GetPartition()], OffsetGap{g.GetStartOffset(), g.GetEndOffset()})
+		}
+	}
+	return out, nil
+}

@@ -221,6 +221,7 @@ func (sw *snapshotWriter) partition(p *Partition) {
 
 		PromotedEndOffset: p.promotedEnd,
 		TrimmedMs:         p.trimmedMs,
+		OffsetGaps:        p.OffsetGaps.Encode(),
 	}
 	rest := p.Segments
 	for {

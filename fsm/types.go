@@ -4,6 +4,7 @@ import (
 	"sort"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // NodeState determines whether a node may hold replicas.
@@ -108,6 +109,9 @@ type Partition struct {
 	MovedMs int64
 	// Pinned excludes the partition from the balancer's moves.
 	Pinned bool
+	// OffsetGaps holds the offsets that recoveries and forced promotions have skipped. Only the last gap can be pending;
+	// see PendingGapEnd.
+	OffsetGaps offsetset.Set
 
 	topic        topicKey // see View.TopicOf
 	epochOffset  int32    // see View.LeaderEpoch

@@ -45,9 +45,16 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 	change := newChange(sel.mirror, pending.topics...)
 	switch {
 	case r.GetForce():
-		c.noteKnownGaps(ctx, pending, &n)
+		status := c.leaderStatus(ctx, pending, &nodev1.GetMirrorStatusRequest{
+			Request: &streamhousev1.GetMirrorRequest{Name: pending.mirror.Name, IncludePartitions: true},
+		})
+		noteKnownGaps(pending, status, &n)
 		release := pending.coversAllUnpromoted() // It is final, and the groups of remaining topics still need their offsets copied.
-		change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}}
+		promote := &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}
+		if sel.view.FeatureLevel() >= fsm.FeatureLevelSafeDefaults {
+			promote.OffsetGap, promote.SourceEnds = fsm.OffsetGap, uncopiedEnds(sel.view, status)
+		}
+		change.Change = &metav1.ChangeMirror_Promote_{Promote: promote}
 		switch {
 		case !sel.view.CopiesGroups(sel.mirror):
 		case !release:
@@ -113,9 +120,21 @@ func (c *Controller) checkGaps(ctx context.Context, pending selection, r *stream
 	return nil
 }
 
-// noteKnownGaps adds what the metadata leader knows to be missing. It does not use the source.
-func (c *Controller) noteKnownGaps(ctx context.Context, pending selection, n *source.Notices) {
-	res := c.leaderStatus(ctx, pending, &nodev1.GetMirrorStatusRequest{Request: &streamhousev1.GetMirrorRequest{Name: pending.mirror.Name}})
+// uncopiedEnds returns the source's last known ends of the partitions whose copies are behind, by partition id.
+func uncopiedEnds(view *fsm.View, status *streamhousev1.GetMirrorResponse) map[uint64]int64 {
+	ends := make(map[uint64]int64)
+	for _, t := range status.GetTopics() {
+		for _, p := range t.GetPartitions() {
+			if id, ok := view.PartitionID(t.GetName(), p.GetPartition()); ok && p.GetSourceEndOffset() > p.GetEndOffset() {
+				ends[id] = p.GetSourceEndOffset()
+			}
+		}
+	}
+	return ends
+}
+
+// noteKnownGaps adds what is missing according to the metadata leader's status. It does not use the source.
+func noteKnownGaps(pending selection, res *streamhousev1.GetMirrorResponse, n *source.Notices) {
 	known := gaps(res.GetNotices())
 	for _, g := range res.GetGroups() { // The list of notices may be truncated.
 		named := func(n *streamhousev1.MirrorNotice) bool {

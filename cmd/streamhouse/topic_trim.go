@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // trimJSON is the output of -o json. Its field names are stable.
@@ -44,6 +45,8 @@ type partitionTrimJSON struct {
 	To        int64 `json:"to"`
 	Records   int64 `json:"records"`
 	Remaining int64 `json:"remaining"`
+	// gaps holds the offset gaps, which the numbers of records omit.
+	gaps offsetset.Set
 }
 
 func (a *app) topicTrim() *cobra.Command {
@@ -142,6 +145,10 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 	if ends, err = admin.ListOffsets(ctx, topic, client.LogEnd.With(client.ReadUncommitted), numbers...); err != nil {
 		return nil, err
 	}
+	gaps, err := admin.OffsetGaps(ctx, topic, numbers...)
+	if err != nil {
+		return nil, err
+	}
 	plan := &trimJSON{Topic: topic, topicID: t.ID, protected: t.Config[fsm.ConfigDeletionProtection] == "true"}
 	for _, number := range slices.Sorted(maps.Keys(starts)) {
 		from, to := starts[number], max(targets[number], starts[number])
@@ -150,8 +157,13 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 			return nil, fmt.Errorf("--before %d: partition %d ends at offset %d; select partitions with --partition, "+
 				"or delete all records with --before end", offset, number, to)
 		}
-		plan.Partitions = append(plan.Partitions, partitionTrimJSON{number, from, to, to - from, max(ends[number]-to, 0)})
-		plan.Records += to - from
+		p := partitionTrimJSON{Partition: number, From: from, To: to}
+		for _, g := range gaps[number] {
+			p.gaps.Add(g.Start, g.End)
+		}
+		p.Records, p.Remaining = p.gaps.CountMissing(from, to), p.gaps.CountMissing(to, ends[number])
+		plan.Partitions = append(plan.Partitions, p)
+		plan.Records += p.Records
 	}
 	a.planLetterErasure(ctx, admin, plan, at)
 	if plan.Records > 0 && strings.Contains(t.Config[fsm.ConfigCleanupPolicy], "compact") {

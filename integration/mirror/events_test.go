@@ -189,7 +189,7 @@ func TestTopicsAreOrphanedWhenTheirOriginIsGone(t *testing.T) {
 	require.Nil(t, topicStatus(c.status("old"), "foreign"))
 	c.promote("old", "--force", "--yes")
 	c.write("kept", 0, 1)
-	require.Equal(t, []int64{11}, c.ends("kept"))
+	require.Len(t, c.read("kept")[0], 11)
 }
 
 func TestOversizedBatchStopsOnlyItsTopic(t *testing.T) {

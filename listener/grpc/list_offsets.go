@@ -37,6 +37,9 @@ func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffset
 	res := &streamhousev1.ListOffsetsResponse{Offsets: make([]*streamhousev1.ListedOffset, len(offsets))}
 	for i, o := range offsets {
 		res.Offsets[i] = &streamhousev1.ListedOffset{Partition: o.Partition, PartitionId: o.PartitionID, Offset: o.Offset, TimestampMs: o.TimestampMs}
+		for _, g := range o.Gaps {
+			res.Offsets[i].Gaps = append(res.Offsets[i].Gaps, &streamhousev1.OffsetGap{StartOffset: g.From, EndOffset: g.To})
+		}
 	}
 	return res, nil
 }

@@ -54,6 +54,8 @@ func TestDetectsDivergence(t *testing.T) {
 		{"longer", 5, func(f *fixture, l *sourcetest.Log) { f.fill(20, 1)(l) }, "at offset 9"},
 		{"record for the marker", 10, func(f *fixture, l *sourcetest.Log) { f.fill(2, 1)(l) }, "at offset 10, the source has a record"},
 		{"aborted by a recovery", 10, func(_ *fixture, l *sourcetest.Log) { l.Finish(7, 8, false) }, "the transaction markers differ"},
+		{"offset gap", 5, func(_ *fixture, l *sourcetest.Log) { l.SkipGap(fsm.OffsetGap) }, "at offset 9, the source has the offset gap"},
+		{"offset gap for the marker", 10, func(_ *fixture, l *sourcetest.Log) { l.SkipGap(fsm.OffsetGap) }, "at offset 10, the source has the offset gap"},
 		{"compacted since", 5, func(f *fixture, l *sourcetest.Log) {
 			f.fill(20, 1)(l)
 			l.Remove(6, 15)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,7 +56,8 @@ type conditions struct {
 	caughtUp bool
 	// saved has the generation 0 unless the group consumes the partition.
 	saved fsm.ShareStart
-	// inherited has the offsets at or above the next one that an earlier generation has settled. It may have lower ones too.
+	// inherited has the offsets at or above the next one that an earlier generation has settled, and the offset gaps.
+	// It may have lower ones too.
 	inherited offsetset.Set
 	topic     fsm.EffectiveConfig
 	// manifest is nil if the view lacks the partition.
@@ -87,16 +89,25 @@ func (c *conditions) accounts() bool { return c.view.FeatureLevel() >= fsm.Featu
 func (c *conditions) writesLetters() bool { return c.config.WritesLetters(c.view) }
 
 func (c *conditions) useView(view *fsm.View, key Key) {
-	before := c.saved
+	before, gapsBefore := c.saved, c.offsetGaps()
 	c.view, c.config = view, configOf(view, key.Group)
 	c.saved, _ = view.ShareStart(key.Group, key.PartitionID)
-	if c.saved.Offset != before.Offset || c.saved.EncodedSettled() != before.EncodedSettled() {
-		c.inherited = c.saved.Settled()
-	}
 	if c.manifest, _ = view.Partition(key.PartitionID); c.manifest != nil {
 		t := view.TopicOf(c.manifest)
 		c.logStart, c.topic = c.manifest.LogStart, t.EffectiveConfig()
 	}
+	gaps := c.offsetGaps()
+	if c.saved.Offset != before.Offset || c.saved.EncodedSettled() != before.EncodedSettled() || !slices.Equal(gaps, gapsBefore) {
+		c.inherited = c.saved.Settled().Union(gaps)
+	}
+}
+
+// offsetGaps returns the partition's offset gaps. They count as settled, because they hold no jobs.
+func (c *conditions) offsetGaps() offsetset.Set {
+	if c.manifest == nil {
+		return nil
+	}
+	return c.manifest.OffsetGaps
 }
 
 // do calls f under the queue's lock, with a current draft and conditions. It fails unless the leader holds its lease and

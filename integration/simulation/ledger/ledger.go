@@ -1,7 +1,7 @@
 // Package ledger runs a queue whose topics have a short retention, get more partitions and are recreated, and checks that every
 // acknowledged job is accounted for. The simulation and the combined fault test share it.
 //
-// Jobs are identified by their values, because offsets are reused after a recreation or a recovery, and because a redrive may
+// Jobs are identified by their values, because offsets are reused after a recreation, and because a redrive may
 // write a copy.
 package ledger
 

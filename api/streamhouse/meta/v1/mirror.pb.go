@@ -1589,7 +1589,12 @@ type ChangeMirror_Promote struct {
 	// Takes over all consumer groups with the offsets that they have.
 	ReleaseGroups bool `protobuf:"varint,3,opt,name=release_groups,json=releaseGroups,proto3" json:"release_groups,omitempty"`
 	// Describes what the promotion could not copy.
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The number of offsets that each partition skips after its copy, or after its entry in source_ends if that is higher.
+	// Both fields are ignored below feature level 20.
+	OffsetGap int64 `protobuf:"varint,5,opt,name=offset_gap,json=offsetGap,proto3" json:"offset_gap,omitempty"`
+	// The last known ends at the source, by partition ID.
+	SourceEnds    map[uint64]int64 `protobuf:"bytes,6,rep,name=source_ends,json=sourceEnds,proto3" json:"source_ends,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1650,6 +1655,20 @@ func (x *ChangeMirror_Promote) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *ChangeMirror_Promote) GetOffsetGap() int64 {
+	if x != nil {
+		return x.OffsetGap
+	}
+	return 0
+}
+
+func (x *ChangeMirror_Promote) GetSourceEnds() map[uint64]int64 {
+	if x != nil {
+		return x.SourceEnds
+	}
+	return nil
 }
 
 // SyncAcls adds and removes ACLs. An ACL that exists already does not become the mirror's, and only the mirror's ACLs
@@ -1774,7 +1793,7 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
 	"\x0fTrimLimitsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xae\x16\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xe8\x17\n" +
 	"\fChangeMirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x17\n" +
@@ -1853,13 +1872,20 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x0fCancelPromotion\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\x1a\x81\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x1a\xbb\x02\n" +
 	"\aPromote\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
 	"\x0erelease_groups\x18\x03 \x01(\bR\rreleaseGroups\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\x1ah\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1d\n" +
+	"\n" +
+	"offset_gap\x18\x05 \x01(\x03R\toffsetGap\x12Z\n" +
+	"\vsource_ends\x18\x06 \x03(\v29.streamhouse.meta.v1.ChangeMirror.Promote.SourceEndsEntryR\n" +
+	"sourceEnds\x1a=\n" +
+	"\x0fSourceEndsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1ah\n" +
 	"\bSyncAcls\x12*\n" +
 	"\x03add\x18\x01 \x03(\v2\x18.streamhouse.meta.v1.AclR\x03add\x120\n" +
 	"\x06remove\x18\x02 \x03(\v2\x18.streamhouse.meta.v1.AclR\x06removeB\b\n" +
@@ -1890,7 +1916,7 @@ func file_streamhouse_meta_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_streamhouse_meta_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_streamhouse_meta_v1_mirror_proto_goTypes = []any{
 	(MirrorPhase)(0),                     // 0: streamhouse.meta.v1.MirrorPhase
 	(MirrorFault)(0),                     // 1: streamhouse.meta.v1.MirrorFault
@@ -1920,12 +1946,13 @@ var file_streamhouse_meta_v1_mirror_proto_goTypes = []any{
 	nil,                                  // 25: streamhouse.meta.v1.ChangeMirror.Resume.SkipToEntry
 	nil,                                  // 26: streamhouse.meta.v1.ChangeMirror.AddTopic.ConfigEntry
 	nil,                                  // 27: streamhouse.meta.v1.ChangeMirror.SyncTopic.ConfigEntry
-	(*Acl)(nil),                          // 28: streamhouse.meta.v1.Acl
+	nil,                                  // 28: streamhouse.meta.v1.ChangeMirror.Promote.SourceEndsEntry
+	(*Acl)(nil),                          // 29: streamhouse.meta.v1.Acl
 }
 var file_streamhouse_meta_v1_mirror_proto_depIdxs = []int32{
 	6,  // 0: streamhouse.meta.v1.MirrorSpec.principals:type_name -> streamhouse.meta.v1.MirrorSpec.PrincipalsEntry
 	2,  // 1: streamhouse.meta.v1.MirrorItem.spec:type_name -> streamhouse.meta.v1.MirrorSpec
-	28, // 2: streamhouse.meta.v1.MirrorItem.acls:type_name -> streamhouse.meta.v1.Acl
+	29, // 2: streamhouse.meta.v1.MirrorItem.acls:type_name -> streamhouse.meta.v1.Acl
 	0,  // 3: streamhouse.meta.v1.TopicMirror.phase:type_name -> streamhouse.meta.v1.MirrorPhase
 	1,  // 4: streamhouse.meta.v1.TopicMirror.fault:type_name -> streamhouse.meta.v1.MirrorFault
 	7,  // 5: streamhouse.meta.v1.TopicMirror.skip_to:type_name -> streamhouse.meta.v1.TopicMirror.SkipToEntry
@@ -1953,13 +1980,14 @@ var file_streamhouse_meta_v1_mirror_proto_depIdxs = []int32{
 	26, // 27: streamhouse.meta.v1.ChangeMirror.AddTopic.config:type_name -> streamhouse.meta.v1.ChangeMirror.AddTopic.ConfigEntry
 	27, // 28: streamhouse.meta.v1.ChangeMirror.SyncTopic.config:type_name -> streamhouse.meta.v1.ChangeMirror.SyncTopic.ConfigEntry
 	1,  // 29: streamhouse.meta.v1.ChangeMirror.Stop.fault:type_name -> streamhouse.meta.v1.MirrorFault
-	28, // 30: streamhouse.meta.v1.ChangeMirror.SyncAcls.add:type_name -> streamhouse.meta.v1.Acl
-	28, // 31: streamhouse.meta.v1.ChangeMirror.SyncAcls.remove:type_name -> streamhouse.meta.v1.Acl
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	28, // 30: streamhouse.meta.v1.ChangeMirror.Promote.source_ends:type_name -> streamhouse.meta.v1.ChangeMirror.Promote.SourceEndsEntry
+	29, // 31: streamhouse.meta.v1.ChangeMirror.SyncAcls.add:type_name -> streamhouse.meta.v1.Acl
+	29, // 32: streamhouse.meta.v1.ChangeMirror.SyncAcls.remove:type_name -> streamhouse.meta.v1.Acl
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_mirror_proto_init() }
@@ -1991,7 +2019,7 @@ func file_streamhouse_meta_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_mirror_proto_rawDesc), len(file_streamhouse_meta_v1_mirror_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

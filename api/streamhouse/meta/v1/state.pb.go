@@ -1606,7 +1606,9 @@ type PartitionItem struct {
 	// The end offset at the topic's promotion, or 0. It requires feature level 14.
 	PromotedEndOffset int64 `protobuf:"varint,16,opt,name=promoted_end_offset,json=promotedEndOffset,proto3" json:"promoted_end_offset,omitempty"`
 	// When the log start offset last advanced, if it is inside a page reference. It requires feature level 19.
-	TrimmedMs     int64 `protobuf:"varint,17,opt,name=trimmed_ms,json=trimmedMs,proto3" json:"trimmed_ms,omitempty"`
+	TrimmedMs int64 `protobuf:"varint,17,opt,name=trimmed_ms,json=trimmedMs,proto3" json:"trimmed_ms,omitempty"`
+	// The offsets that recoveries and forced promotions have skipped, as an encoded set. It requires feature level 20.
+	OffsetGaps    []byte `protobuf:"bytes,20,opt,name=offset_gaps,json=offsetGaps,proto3" json:"offset_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1758,6 +1760,13 @@ func (x *PartitionItem) GetTrimmedMs() int64 {
 		return x.TrimmedMs
 	}
 	return 0
+}
+
+func (x *PartitionItem) GetOffsetGaps() []byte {
+	if x != nil {
+		return x.OffsetGaps
+	}
+	return nil
 }
 
 // SegmentRef is a SegmentEntry and the name of the object that contains it.
@@ -2726,7 +2735,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\x12!\n" +
 	"\fletters_uuid\x18\x05 \x01(\fR\vlettersUuid\x12 \n" +
 	"\flast_of_name\x18\x06 \x01(\bR\n" +
-	"lastOfName\"\xa3\x05\n" +
+	"lastOfName\"\xc4\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -2747,7 +2756,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06pinned\x18\x0f \x01(\bR\x06pinned\x12.\n" +
 	"\x13promoted_end_offset\x18\x10 \x01(\x03R\x11promotedEndOffset\x12\x1d\n" +
 	"\n" +
-	"trimmed_ms\x18\x11 \x01(\x03R\ttrimmedMs\"\x93\x01\n" +
+	"trimmed_ms\x18\x11 \x01(\x03R\ttrimmedMs\x12\x1f\n" +
+	"\voffset_gaps\x18\x14 \x01(\fR\n" +
+	"offsetGaps\"\x93\x01\n" +
 	"\n" +
 	"SegmentRef\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x127\n" +
