@@ -346,9 +346,7 @@ func (rb *rebuild) addNewTopics() {
 		t, known := rb.topics[uuid]
 		if !known {
 			name := rb.uses[uuid].name
-			if older, taken := byName[name]; taken {
-				rb.deleteReplacedTopic(older)
-			}
+			rb.freeName(byName, name)
 			byName[name] = uuid
 			t = &Topic{Name: name, UUID: uuid, CreatedMs: f.createdMs, Mirror: rb.mirrorOfNewTopic(name, f)}
 			t.Config = map[string]string{ConfigRetentionMs: strconv.Itoa(Unlimited)} // The default could delete records that it kept.
@@ -429,10 +427,10 @@ func (rb *rebuild) view() (*View, error) {
 	v := b.view()
 	rb.pauseMirrors(v)
 	rb.recoverShareGroups(v)
-	rb.redoRestores(v)
 	if err := rb.leaveOffsetGaps(v); err != nil {
 		return nil, err
 	}
+	rb.redoRestores(v) // at the final feature level, which decides whether dead letters follow their topic
 	if err := v.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilt metadata is inconsistent: %w", err)
 	}
