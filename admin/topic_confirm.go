@@ -61,7 +61,7 @@ func (a *Topics) countOffsets(ctx context.Context, view *fsm.View, t *fsm.Topic)
 		if r := responses[p.ID]; r == nil || !r.Reported {
 			return 0, false
 		}
-		offsets += max(ends[p.ID].HighWatermark, p.NextBase()) - p.LogStart
+		offsets += p.CountOffsets(p.LogStart, max(ends[p.ID].HighWatermark, p.NextBase()))
 	}
 	return offsets, true
 }

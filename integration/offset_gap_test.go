@@ -93,6 +93,8 @@ func TestConsumersSkipNoRecordAfterARecovery(t *testing.T) {
 	last, err := admin.ListOffsets(callContext(t), topic, client.Last(int64(len(want)+1)))
 	require.NoError(t, err)
 	require.EqualValues(t, kept-1, last[0])
+	_, err = admin.AlterTopic(callContext(t), topic, client.TopicChange{Set: map[string]string{fsm.ConfigRetentionMs: "3600000"}})
+	require.ErrorContains(t, err, fmt.Sprintf("(%d in all)", kept+len(want)))
 	awaitJobs := func(ready int, deleted int64) {
 		harness.Eventually(t, syncTimeout, "the queue counts only its jobs", func(ctx context.Context) error {
 			q, err := admin.DescribeQueue(ctx, "jobs")

@@ -64,7 +64,7 @@ func ExpiredOffsets(view *fsm.View, t *fsm.Topic, now time.Time) (offsets int64)
 		}
 	}
 	for p := range view.PartitionsOf(t) {
-		offsets += max(retentionStart(p, config, waiting, &partitionTimes{}, nil, now.UnixMilli())-p.LogStart, 0)
+		offsets += p.CountOffsets(p.LogStart, retentionStart(p, config, waiting, &partitionTimes{}, nil, now.UnixMilli()))
 	}
 	return offsets
 }

@@ -161,7 +161,7 @@ func (g *groupEntry) spareValid(view *fsm.View, aged map[uint64]bool) {
 	for id := range aged {
 		// This node may not have heard of the partition yet. The offsets of a deleted one are dropped in any case.
 		o := g.offsets[id]
-		if p, known := view.Partition(id); o.expiresMs == 0 && (!known || o.offset >= p.LogStart) {
+		if p, known := view.Partition(id); o.expiresMs == 0 && (!known || p.ReadOffset(o.offset) >= p.LogStart) {
 			delete(aged, id)
 			spareGroup = spareGroup || g.byGroupRule(o)
 		}
