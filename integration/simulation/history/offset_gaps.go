@@ -17,6 +17,17 @@ type misplacedRecord struct {
 	offset    int64
 }
 
+// AddOffsetGap records an offset gap in a history that continues across a recovery, because all of its writes are
+// durable. Call it before a client can learn an offset after the gap.
+func (h *History) AddOffsetGap(p Partition, from, to int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.gaps == nil {
+		h.gaps = make(map[Partition]offsetset.Set)
+	}
+	h.gaps[p] = h.gaps[p].Union(offsetset.Set{{From: from, To: to}})
+}
+
 // withoutGapsLocked returns an offset minus the gaps before it.
 func (h *History) withoutGapsLocked(p Partition, offset int64) int64 {
 	return min(offset, h.gaps[p].CountMissing(0, offset))
