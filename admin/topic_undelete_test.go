@@ -136,16 +136,23 @@ func TestRestoreWaitsForTheMembersThatMayHaveReadAnotherTopic(t *testing.T) {
 		want    reason.Reason
 	}{
 		"no other topic has had the name": {func(*testing.T, *fixture) {}, "t", reason.None},
-		"the successor is in the trash":   {func(t *testing.T, f *fixture) { f.createT(t, 1); f.deleteT(t) }, "t", reason.GroupNotEmpty},
+		"the successor is in the trash": {func(t *testing.T, f *fixture) {
+			t.Helper()
+			f.createT(t, 1)
+			f.deleteT(t)
+		}, "t", reason.GroupNotEmpty},
 		"the successor was deleted permanently": {func(t *testing.T, f *fixture) {
+			t.Helper()
 			f.Meta.MustApply(t, fsm.NewCommand(f.createT(t, 1).DeleteCommand(1)))
 		}, "t", reason.GroupNotEmpty},
 		"the successor was renamed": {func(t *testing.T, f *fixture) {
+			t.Helper()
 			successor := f.createT(t, 1)
 			f.deleteT(t)
 			require.NoError(t, errorOf(f.UndeleteTopic(t.Context(), &request{Name: "t", Id: idOf(successor), NewName: "interim"})))
 		}, "t", reason.GroupNotEmpty},
 		"the new name was that of another topic": {func(t *testing.T, f *fixture) {
+			t.Helper()
 			require.NoError(t, errorOf(f.CreateOneTopic(t.Context(), NewTopic{Name: "u", Partitions: 1})))
 			require.NoError(t, errorOf(f.DeleteTopic(t.Context(), &streamhousev1.DeleteTopicRequest{Name: "u"})))
 		}, "u", reason.GroupNotEmpty},

@@ -119,8 +119,8 @@ function Plan({ plan }: { plan: RestoredTopic }): VNode {
       {plan.groups_incomplete && <p>Some consumer groups could not be checked. Their offsets return too.</p>}
       {plan.queues.length > 0 && (
         <p>
-          It is consumed again by the <Names noun="queue" names={plan.queues} />. Jobs that were accepted shortly
-          before the deletion may run again.
+          It is consumed again by the <Names noun="queue" names={plan.queues} />. Jobs that were accepted shortly before
+          the deletion may run again.
         </p>
       )}
       {replaced && (
