@@ -61,12 +61,6 @@ func (v *View) SuspendedShareGroups(t *Topic) iter.Seq[*ShareGroup] {
 	}
 }
 
-// SuspendedStart returns the start that the group has last saved for a partition of a trashed topic.
-func (g *ShareGroup) SuspendedStart(partitionID uint64) ShareStart {
-	start, _ := g.starts.Get(partitionID)
-	return start
-}
-
 // suspendedGeneration returns the generation in which the group had added a trashed topic, or 0 if it did not consume
 // it.
 func (g *ShareGroup) suspendedGeneration(t *Topic) uint64 {

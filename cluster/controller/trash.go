@@ -55,11 +55,11 @@ func ExpiredOffsets(view *fsm.View, t *fsm.Topic, now time.Time) (offsets int64)
 	config, waiting := t.EffectiveConfig(), firstWaitingOffsets(view)
 	for g := range view.SuspendedShareGroups(t) {
 		queue := groupconfig.ShareOf(view.GroupConfig(g.Name))
-		for _, id := range t.PartitionIDs {
+		for p := range view.PartitionsOf(t) {
 			// After a restore, a queue that retains records retains all of those that it has not settled.
-			start := g.SuspendedStart(id)
-			if first, ok := waiting[id]; (start.Retains || queue.Waits()) && (!ok || start.Offset < first) {
-				waiting[id] = start.Offset
+			start, _ := g.SuspendedStart(p)
+			if first, ok := waiting[p.ID]; (start.Retains || queue.Waits()) && (!ok || start.Offset < first) {
+				waiting[p.ID] = start.Offset
 			}
 		}
 	}
