@@ -65,7 +65,8 @@ func (rb *rebuild) removeLostReferences() {
 	m := &mutation{View: &v}
 	for i := range lost.References {
 		ref := &lost.References[i]
-		if v.sealed.count(&ref.Segment, -1); ref.DeletedMs != 0 {
+		v.sealed.count(&ref.Segment, -1)
+		if ref.DeletedMs != 0 {
 			m.replaceReleased(ref, nil)
 			continue
 		}

@@ -123,7 +123,8 @@ func (c *modelCluster) produce(id uint64, keys ...int) modelSegment {
 func (c *modelCluster) pending(id uint64, base int64) modelSegment {
 	p := c.partition(id)
 	s := c.segment(p, base, int64(len(c.logs[id])), slices.Clone(c.logs[id][base:]))
-	if s.footer.UncommittedOffsets = base - min(base, p.NextBase()); p.LogStart > p.UploadedEnd {
+	s.footer.UncommittedOffsets = base - min(base, p.NextBase())
+	if p.LogStart > p.UploadedEnd {
 		s.footer.LogStartOffset = min(p.LogStart, base)
 	}
 	return s
@@ -431,7 +432,8 @@ func (c *randomCluster) uploadInParallel() {
 		case next < end-1 && c.oneIn(2):
 			c.apply(trim(plainID, next+1+c.rnd.Int64N(min(end-1-next, 3))))
 		}
-		if c.tryCommit(u.name, u.entries); c.oneIn(4) {
+		c.tryCommit(u.name, u.entries)
+		if c.oneIn(4) {
 			c.apply(drop(u.name))
 		}
 	}

@@ -89,13 +89,15 @@ func (rb *rebuild) redoRestores(v *View) {
 		}
 		c := &metav1.UndeleteTopic{Uuid: t.UUID[:], RestoreId: t.RestoreID, Name: rb.uses[t.UUID].name, Terms: terms}
 		if successor, taken := v.Topic(c.GetName()); taken {
-			if c.Replace = successor.DeleteCommand(rb.in.TimeMs); rb.in.ReplacedWindowMs > 0 {
+			c.Replace = successor.DeleteCommand(rb.in.TimeMs)
+			if rb.in.ReplacedWindowMs > 0 {
 				c.Replace.ExpiresMs = rb.in.TimeMs + rb.in.ReplacedWindowMs
 			}
 		}
 		// If the successor must not be deleted, the topic stays in the trash.
-		if next := *v; (&mutation{View: &next, result: &metav1.Result{}}).undeleteTopic(c) == nil {
-			*v, rb.result.Restored = next, append(rb.result.Restored, c.GetName())
+		m := &mutation{View: new(*v), result: &metav1.Result{}}
+		if m.undeleteTopic(c) == nil {
+			*v, rb.result.Restored = *m.View, append(rb.result.Restored, c.GetName())
 		}
 	}
 	rb.result.Restored = slices.Compact(slices.Sorted(slices.Values(rb.result.Restored)))

@@ -56,7 +56,8 @@ func TestRecoveryRedoesARestore(t *testing.T) {
 				if successor.Trashed() {
 					require.Greater(t, restored.Incarnation(), successor.Incarnation())
 				}
-				if p.state.view = v; backup != "none" {
+				p.state.view = v
+				if backup != "none" {
 					require.Equal(t, []string{name}, report.Restored)
 					require.EqualValues(t, 5, p.queueStart(1).Offset)
 				}
@@ -79,7 +80,8 @@ func TestLateUploadDoesNotRestoreATopic(t *testing.T) {
 			e.MaxTimestampMs = trashedMs + 1
 			backups := map[string]*View{"live": p.state.View()}
 			p.trash(1)
-			if backups["trashed"] = p.state.View(); recreated {
+			backups["trashed"] = p.state.View()
+			if recreated {
 				p.create("orders", 1)
 				p.uploadAt("orders", trashedMs+2, trashedMs+3)
 			}

@@ -282,7 +282,8 @@ func TestUploadFollowsARejectedOneOnlyIfThatExists(t *testing.T) {
 			}
 			g.metadata.do(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 1}))
 			g.end(0, nil)
-			if rejected := slices.Collect(g.metadata.View().UnusedObjects()); deleted {
+			if deleted {
+				rejected := slices.Collect(g.metadata.View().UnusedObjects())
 				g.metadata.do(t, fsm.NewCommand(&metav1.DropObjects{Objects: rejected}))
 				g.metadata.do(t, fsm.NewCommand(&metav1.ForgetObjects{Objects: rejected}))
 			}
