@@ -445,6 +445,11 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 			output.Count(len(j.Trashed), "deleted topic"))
 	}
 	for _, t := range j.Topics {
+		reusesOffsets := func(p recoverPartitionJSON) bool { return p.NextOffset == p.End }
+		if strings.HasSuffix(t.Topic, "-changelog") && slices.ContainsFunc(t.Partitions, reusesOffsets) {
+			a.logf("topic %s gets no offset gap, as Kafka Streams needs for a changelog; move any other consumer back to its recovered end",
+				t.Topic)
+		}
 		if slices.ContainsFunc(t.Partitions, func(p recoverPartitionJSON) bool { return p.Compacted }) {
 			a.logf("topic %s is compacted; its record counts are upper bounds, because they include the records that compaction removed", t.Topic)
 		}
