@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/units"
 )
@@ -44,7 +45,7 @@ func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.
 			phrases[i] = fmt.Sprintf("%s from %s to %s", d.Key, formatLimit(d.Key, d.From), formatLimit(d.Key, d.To))
 		}
 		change = "changing " + strings.Join(phrases, " and ")
-		effect = describeExpiry(controller.ExpiredOffsets(view, next, time.Now()), records, known)
+		effect = describeExpiry(controller.ExpiredOffsets(view, next, clustertime.Now()), records, known)
 	}
 	if letters > 0 {
 		effect += ", and its dead letters"
@@ -52,8 +53,8 @@ func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.
 	return reason.New(reason.ConfirmationRequired, "%s needs a confirmation, because topic %s can permanently lose %s", change, t.Name, effect)
 }
 
-// countOffsets returns how many offsets a topic has. It queries the leaders, because records may await their upload.
-// known is false if one of them did not respond.
+// countOffsets returns how many offsets a topic has outside its gaps. It queries the leaders, because records may await
+// their upload. known is false if one of them did not respond.
 func (a *Topics) countOffsets(ctx context.Context, view *fsm.View, t *fsm.Topic) (offsets int64, known bool) {
 	usage := a.locator.QueryUsage(ctx, a.locator.UsageQueriesFor(t.PartitionIDs))
 	ends, responses := usage.ByPartition(), usage.Responses()

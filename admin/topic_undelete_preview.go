@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -102,15 +101,9 @@ func (a *Topics) describeSuccessor(ctx context.Context, plan *restorePlan) *stre
 	out := &streamhousev1.ReplacedTopic{
 		Uuid: t.UUID[:], Partitions: int32(t.NumPartitions()), ExpiresMs: plan.command.GetReplace().GetExpiresMs(),
 	}
-	usage := a.locator.QueryUsage(ctx, a.locator.UsageQueriesFor(t.PartitionIDs))
-	ends, responses, offsets := usage.ByPartition(), usage.Responses(), int64(0)
-	for p := range locate.PartitionsOf(plan.view, t.PartitionIDs) {
-		if r := responses[p.ID]; r == nil || !r.Reported {
-			return out
-		}
-		offsets += max(ends[p.ID].HighWatermark, p.NextBase()) - p.LogStart
+	if offsets, known := a.countOffsets(ctx, plan.view, t); known {
+		out.Offsets = &offsets
 	}
-	out.Offsets = &offsets
 	return out
 }
 
