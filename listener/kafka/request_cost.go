@@ -69,13 +69,15 @@ func (c requestCost) check(size int, view *fsm.View) error {
 	return decodecost.Check("the request", size, c.decodedBytes+c.outer*minElementBytes+outer*outerBytes+inner*innerBytes)
 }
 
-// heldBytes returns what a request counts toward the in-flight limit. The results of a fetch do not count, because idle
-// consumers would hold them for as long as they wait.
+// heldBytes returns what a request counts toward the in-flight limit. The results do not count for a request that waits
+// for records or for other members, because it would keep other requests waiting for just as long.
 func (c requestCost) heldBytes(key kmsg.Key) int {
-	if key == kmsg.Fetch || key == kmsg.ShareFetch {
+	switch key {
+	case kmsg.Fetch, kmsg.ShareFetch, kmsg.JoinGroup, kmsg.SyncGroup:
 		return c.decodedBytes
+	default:
+		return c.decodedBytes + c.outer*outerBytes + c.inner*innerBytes
 	}
-	return c.decodedBytes + c.outer*outerBytes + c.inner*innerBytes
 }
 
 // measure returns the cost of decoding body into req, and the bytes that follow the request. It allocates only on the

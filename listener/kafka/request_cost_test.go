@@ -115,3 +115,11 @@ func TestRepeatedQueriesAreDropped(t *testing.T) {
 func TestErrorOfEachPartitionDoesNotRepeatALongName(t *testing.T) {
 	require.Less(t, len(locate.TopicNotFound(strings.Repeat("t", 32_000)).Message), 300)
 }
+
+func TestWaitingRequestsHoldOnlyTheirDecodedForm(t *testing.T) {
+	cost := requestCost{decodedBytes: 100, outer: 2, inner: 3}
+	for _, key := range []kmsg.Key{kmsg.Fetch, kmsg.ShareFetch, kmsg.JoinGroup, kmsg.SyncGroup} {
+		require.Equal(t, 100, cost.heldBytes(key), key.Name())
+	}
+	require.Equal(t, 100+2*outerBytes+3*innerBytes, cost.heldBytes(kmsg.Metadata))
+}
