@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -348,8 +347,7 @@ func (rb *rebuild) addNewTopics() {
 			name := rb.uses[uuid].name
 			rb.freeName(byName, name)
 			byName[name] = uuid
-			t = &Topic{Name: name, UUID: uuid, CreatedMs: f.createdMs, Mirror: rb.mirrorOfNewTopic(name, f)}
-			t.Config = map[string]string{ConfigRetentionMs: strconv.Itoa(Unlimited)} // The default could delete records that it kept.
+			t = &Topic{Name: name, UUID: uuid, CreatedMs: f.createdMs, Config: unlimitedRetention(), Mirror: rb.mirrorOfNewTopic(name, f)}
 			rb.topics[uuid] = t
 		}
 		rb.addFreshPartitions(t, f)

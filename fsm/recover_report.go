@@ -28,8 +28,8 @@ type RecoveredTopic struct {
 	Name       string
 	UUID       [16]byte
 	Partitions []RecoveredPartition
-	// ConfigUnknown means that the topic was not in the backup. It has unlimited retention and otherwise the default
-	// config, and lacks any empty partitions above the highest partition that was found.
+	// ConfigUnknown means that the backup has missed the creation or a restore of the topic. It has unlimited
+	// retention, and lacks any new, empty partitions above the highest partition that was found.
 	ConfigUnknown bool
 }
 
@@ -124,8 +124,8 @@ func (rb *rebuild) report(v *View) *RecoveryReport {
 }
 
 func (rb *rebuild) describe(v *View, t *Topic) RecoveredTopic {
-	_, known := rb.base.StoredTopic(t.UUID)
-	rt := RecoveredTopic{Name: t.Name, UUID: t.UUID, ConfigUnknown: !known}
+	saved, known := rb.base.StoredTopic(t.UUID)
+	rt := RecoveredTopic{Name: t.Name, UUID: t.UUID, ConfigUnknown: !known || saved.RestoreID != t.RestoreID}
 	for _, id := range t.PartitionIDs {
 		p, _ := v.Partition(id)
 		rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(p)}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 	"slices"
+	"strconv"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
@@ -33,6 +34,11 @@ func (u topicUse) with(s *Segment, name string) topicUse {
 		}
 	}
 	return u
+}
+
+// unlimitedRetention returns the configs for a topic whose own are unknown. A limit could delete records that it kept.
+func unlimitedRetention() map[string]string {
+	return map[string]string{ConfigRetentionMs: strconv.Itoa(Unlimited), ConfigRetentionBytes: strconv.Itoa(Unlimited)}
 }
 
 // freeName deletes the topic that has a name in byName, if there is one. Its automatic dead letters go with it, or
@@ -88,6 +94,7 @@ func (rb *rebuild) redoRestores(v *View) {
 			continue
 		}
 		c := &metav1.UndeleteTopic{Uuid: t.UUID[:], RestoreId: t.RestoreID, Name: rb.uses[t.UUID].name, Terms: terms}
+		c.SetConfig = unlimitedRetention() // The restore may have raised the retention.
 		if successor, taken := v.Topic(c.GetName()); taken {
 			c.Replace = successor.DeleteCommand(rb.in.TimeMs)
 			if rb.in.ReplacedWindowMs > 0 {

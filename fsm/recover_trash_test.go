@@ -5,6 +5,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
 // objectAt returns the name of an object that was written at the given time.
@@ -38,6 +40,7 @@ func TestRecoveryRedoesARestore(t *testing.T) {
 			t.Run(name+"/"+backup, func(t *testing.T) {
 				p := newQueueCluster(t)
 				p.mustApply(setLevel(FeatureLevelUndelete))
+				p.mustApply(NewCommand(&metav1.AlterTopic{Name: "jobs", SetConfig: map[string]string{ConfigRetentionMs: "1000"}}))
 				p.uploadAt("jobs", 1, 2)
 				backups := map[string]*View{"live": p.state.View()}
 				p.trash(1)
@@ -51,6 +54,7 @@ func TestRecoveryRedoesARestore(t *testing.T) {
 				v, report := p.runRecovery(backups[backup])
 				restored, successor := storedTopic(v, 1), storedTopic(v, p.topics)
 				require.False(t, restored.Trashed())
+				require.EqualValues(t, Unlimited, restored.EffectiveConfig().RetentionMs, "the restore may have raised it")
 				require.EqualValues(t, 20, partitionOf(t, v, name, 0).UploadedEnd)
 				require.Equal(t, name == "jobs", successor.Trashed())
 				if successor.Trashed() {
