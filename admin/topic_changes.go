@@ -73,15 +73,16 @@ type topicRequest struct {
 	newPartitions int
 	// reserve charges partitions to the caller's quota.
 	reserve func(ctx context.Context, partitions int) (finish func(error), err error)
-	// nowMs returns the time of all commands. The clock is read for the first command, so that the wait for a barrier
-	// does not backdate a deletion.
-	nowMs func() int64
+	// deletedMs returns the time of all deletions, and nowMs that of all other commands. The clock is read for the first
+	// command, so that the wait for a barrier does not backdate a deletion.
+	nowMs, deletedMs func() int64
 }
 
 func (a *Topics) newTopicRequest(topics int, options TopicOptions) *topicRequest {
 	return &topicRequest{
 		a: a, TopicFinder: a.locator.NewTopicFinder(), TopicOptions: options, results: make([]locate.TopicResult, topics),
-		reserve: a.auth.ReservePartitions, nowMs: sync.OnceValue(func() int64 { return clustertime.Latest().UnixMilli() }),
+		reserve: a.auth.ReservePartitions, nowMs: sync.OnceValue(func() int64 { return clustertime.Now().UnixMilli() }),
+		deletedMs: sync.OnceValue(func() int64 { return clustertime.Latest().UnixMilli() }),
 	}
 }
 
@@ -374,7 +375,7 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 // deleteCommand returns the command that moves a topic to the trash, or deletes it permanently if there is no undelete
 // window.
 func (r *topicRequest) deleteCommand(ctx context.Context, t *fsm.Topic) *metav1.DeleteTopic {
-	c := t.DeleteCommand(r.nowMs())
+	c := t.DeleteCommand(r.deletedMs())
 	if window := r.a.undeleteWindow(r.a.meta.View()); window > 0 {
 		c.ExpiresMs, c.DeletedBy = c.GetTimeMs()+window.Milliseconds(), r.a.auth.CallerName(ctx)
 	}

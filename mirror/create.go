@@ -14,6 +14,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/acls"
 	"github.com/streamhouse/streamhouse/mirror/groups"
@@ -91,7 +92,7 @@ func (c *Controller) newMirror(ctx context.Context, r *streamhousev1.CreateMirro
 	if err != nil {
 		return nil, err
 	}
-	m.CreatedMs = time.Now().UnixMilli()
+	m.CreatedMs = clustertime.Now().UnixMilli()
 	view, change := c.meta.View(), createChange(m)
 	return m, cmp.Or(view.CheckCommandLevel(fsm.NewCommand(change)), view.CheckMirrorChange(change))
 }
@@ -181,7 +182,7 @@ func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 	view := c.meta.View()
-	res := &streamhousev1.CreateMirrorResponse{Mirror: (&observations{seenMs: time.Now().UnixMilli()}).summarize(view, m)}
+	res := &streamhousev1.CreateMirrorResponse{Mirror: (&observations{seenMs: clustertime.Now().UnixMilli()}).summarize(view, m)}
 	var (
 		wg                sync.WaitGroup
 		n, unselected     source.Notices

@@ -9,6 +9,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/groups"
 	"github.com/streamhouse/streamhouse/mirror/source"
@@ -78,7 +79,7 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 		if err := c.checkGaps(ctx, pending, r, &n); err != nil {
 			return nil, err
 		}
-		change.TimeMs = time.Now().UnixMilli()
+		change.TimeMs = clustertime.Now().UnixMilli()
 		begin.DeadlineMs = change.GetTimeMs() + timeoutMs
 	}
 	if err := c.apply(ctx, r.GetDryRun(), change); err != nil {

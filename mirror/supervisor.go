@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/mirror/acls"
 	"github.com/streamhouse/streamhouse/mirror/groups"
@@ -72,7 +73,7 @@ func newSupervisor(c *Controller, m *fsm.Mirror) *supervisor {
 		schemas: schemaimport.NewMirror(c.cfg.Sources.Dialer(), c.cfg.Registry, m), schemaRequests: make(chan chan<- error),
 		promoteTurn: make(chan struct{}, 1),
 		observations: observations{
-			startedMs: time.Now().UnixMilli(), deleteRetentionMs: make(map[string]int64),
+			startedMs: clustertime.Now().UnixMilli(), deleteRetentionMs: make(map[string]int64),
 			trackers: make(map[[16]byte]*tracker), strays: make(map[[16]byte]int64),
 			obstacles: make(map[int64]error), reports: make(map[part]report),
 		},

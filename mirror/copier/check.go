@@ -12,6 +12,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/verify"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -262,7 +263,7 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 func recentFrom(ctx context.Context, pages *page.Cache, t *fsm.Topic, p *fsm.Partition) (int64, error) {
 	config, _ := t.CompactionConfig()
 	// A record is fetched before its upload, which may be delayed, so only half of that time is certain.
-	from, sinceMs := p.NextBase(), time.Now().UnixMilli()-config.DeleteRetentionMs/2
+	from, sinceMs := p.NextBase(), clustertime.Now().UnixMilli()-config.DeleteRetentionMs/2
 	for i := len(p.Segments) - 1; i >= 0 && config.DeleteRetentionMs >= MinStaleLag.Milliseconds(); i-- {
 		s := &p.Segments[i]
 		firstMs, lastMs := s.UploadTimes()

@@ -17,6 +17,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
@@ -236,7 +237,7 @@ func (r *round) needsSource(view *fsm.View, m *fsm.Mirror) bool {
 		}
 	}
 	for t := range view.MirrorTopics(m.Name) {
-		if time.Since(time.UnixMilli(t.Mirror.GetPhaseMs())) < watchAfterPromotion {
+		if clustertime.Since(time.UnixMilli(t.Mirror.GetPhaseMs())) < watchAfterPromotion {
 			return true
 		}
 	}

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
@@ -46,7 +46,7 @@ func (c *Copier) limitTrims(ctx context.Context, m *fsm.Mirror) error {
 		}
 		if !maps.Equal(next, t.Mirror.GetTrimLimits()) {
 			commands = append(commands, fsm.NewCommand(&metav1.ChangeMirror{
-				Name: m.Name, Id: m.ID, TimeMs: time.Now().UnixMilli(), Topics: [][]byte{t.UUID[:]},
+				Name: m.Name, Id: m.ID, TimeMs: clustertime.Now().UnixMilli(), Topics: [][]byte{t.UUID[:]},
 				Change: &metav1.ChangeMirror_LimitTrims_{LimitTrims: &metav1.ChangeMirror_LimitTrims{Limits: next}},
 			}))
 		}
