@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -76,4 +77,20 @@ func TestLetterTopicsAreOrdinaryBelowTheirLevel(t *testing.T) {
 	m.trash(1)
 	require.False(t, m.letters().Trashed())
 	require.Empty(t, m.letters().Config)
+}
+
+func TestQueuesAtTheirLimitStillGetRedriveGroups(t *testing.T) {
+	m := newLetterMachine(t, FeatureLevelSafeDefaults)
+	create := func(name string) *metav1.Rejection { // It omits the check of the view, which would take quadratic time.
+		m.index++
+		res, err := m.state.Apply(m.index, NewCommand(&metav1.ChangeShareGroup{Group: name, Id: 1}))
+		require.NoError(t, err)
+		return res.GetRejection()
+	}
+	require.Nil(t, create("0"+RedriveSuffix))
+	for i := range maxShareGroups {
+		require.Nil(t, create(strconv.Itoa(i)))
+	}
+	require.NotNil(t, create("another"))
+	require.Nil(t, create("1"+RedriveSuffix))
 }

@@ -207,7 +207,7 @@ func (m *mutation) changeShareGroup(c *metav1.ChangeShareGroup) *Rejection {
 func (m *mutation) editShareGroup(name string) (*ShareGroup, *Rejection) {
 	g, exists := m.ShareGroup(name)
 	if !exists {
-		if m.NumShareGroups() >= maxShareGroups {
+		if m.isShareGroupLimitReached(name) {
 			return nil, reject(reason.GroupFull, "the cluster has reached the limit of %d queues; delete unused ones", maxShareGroups)
 		}
 		if r := checkGroupName(name); r != nil {
@@ -219,6 +219,20 @@ func (m *mutation) editShareGroup(name string) (*ShareGroup, *Rejection) {
 	m.shareGroups = m.shareGroups.Set(name, g)
 	m.shareGeneration++
 	return g, nil
+}
+
+// isShareGroupLimitReached reports whether a new group would exceed maxShareGroups. Any queue may need a redrive group
+// for its first letter, so from FeatureLevelSafeDefaults on, the limit applies to each of the two kinds.
+func (v *View) isShareGroupLimitReached(name string) bool {
+	n := v.NumShareGroups()
+	if n >= maxShareGroups && v.featureLevel >= FeatureLevelSafeDefaults {
+		for other := range v.shareGroups.All() {
+			if strings.HasSuffix(other, RedriveSuffix) != strings.HasSuffix(name, RedriveSuffix) {
+				n--
+			}
+		}
+	}
+	return n >= maxShareGroups
 }
 
 // subscribe adds topics to a group. Members race to add the same topic, and only the first may choose the offsets.

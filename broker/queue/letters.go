@@ -97,7 +97,8 @@ func (s *Service) prepareLetterPartition(
 	if err != nil {
 		return to, err
 	}
-	if _, err := s.subscribeHelper(ctx, share.RedriveGroup(queue), to.Topic); err != nil {
+	// A limit must not stop the letters. Retention keeps them all while the queue lacks the group.
+	if _, err := s.subscribeHelper(ctx, share.RedriveGroup(queue), to.Topic); err != nil && !hasReason(err, reason.GroupFull) {
 		return to, fmt.Errorf("add topic %q to the group for the queue's redrives: %w", to.Topic.Name, err)
 	}
 	return to, nil

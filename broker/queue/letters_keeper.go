@@ -11,6 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 )
 
@@ -59,9 +60,6 @@ func (k *keeper) leads(view *fsm.View, t *fsm.Topic) bool {
 
 func (k *keeper) round(ctx context.Context) error {
 	view := k.s.meta.View()
-	if view.FeatureLevel() < fsm.FeatureLevelSafeDefaults {
-		return nil
-	}
 	// A helper can lack a topic after an upgrade, a recovery or a promotion. Retention then keeps all records of the
 	// topic.
 	var errs []error
@@ -69,8 +67,11 @@ func (k *keeper) round(ctx context.Context) error {
 		topics := slices.DeleteFunc(groupconfig.LetterTopics(view, g), func(t *fsm.Topic) bool { return !k.leads(view, t) })
 		subscribeCtx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)
 		_, err := k.s.subscribeHelper(subscribeCtx, share.RedriveGroup(g.Name), topics...)
-		if cancel(); err != nil {
+		cancel()
+		if len(errs) == 0 && err != nil {
 			errs = append(errs, err)
+		}
+		if err != nil && !hasReason(err, reason.GroupFull) { // The other queues would only wait for the same timeout.
 			break
 		}
 	}

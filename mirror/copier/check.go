@@ -169,10 +169,11 @@ func position(view *fsm.View, id uint64, start source.Offset) checked {
 
 // expectsGaps reports whether a healthy source deletes a topic's records before they are copied. The first copy starts
 // with the records that expire next, and would follow their deletion anyway. Kafka Streams deletes the records of a
-// repartition topic as soon as it has processed them.
+// repartition topic as soon as it has processed them. An erasure trims an automatic dead-letter topic up to its newest
+// letters, after it has appended the waiting ones again.
 func expectsGaps(view *fsm.View, t *fsm.Topic) bool {
 	config := t.EffectiveConfig()
-	return view.FollowsSourceRetention(t) && InFirstCopy(t) ||
+	return view.FollowsSourceRetention(t) && InFirstCopy(t) || fsm.IsLetterTopic(t.Name) ||
 		strings.HasSuffix(t.Name, "-repartition") && config.RetentionMs == fsm.Unlimited && config.RetentionBytes == fsm.Unlimited
 }
 

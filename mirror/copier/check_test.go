@@ -135,7 +135,7 @@ func TestGapStopsTheTopicUntilItIsSkipped(t *testing.T) {
 func TestSkipsGapsDuringTheFirstCopyAndInRepartitionTopics(t *testing.T) {
 	withFixture(t, options{}, func(f *fixture) {
 		f.start()
-		for _, topic := range []string{"first", "app-repartition", "later", "empty"} {
+		for _, topic := range []string{"first", "app-repartition", "__dead.first", "later", "empty"} {
 			f.addTopic(topic, 1)
 			if advance(time.Second); topic != "empty" {
 				f.write(topic, 3)
@@ -150,6 +150,7 @@ func TestSkipsGapsDuringTheFirstCopyAndInRepartitionTopics(t *testing.T) {
 		}
 		f.awaitCopy("first")
 		f.awaitCopy("app-repartition")
+		f.awaitCopy("__dead.first")
 		f.awaitFault("later", fsm.FaultGap, "offsets 3 to 5")
 		require.Zero(f.t, f.partition("later", 0).LogStart)
 		f.awaitFault("empty", fsm.FaultGap, "offsets 0 to 5")
