@@ -54,7 +54,7 @@ func (n *Node) recordExposure(e exposure) {
 	if readExposure(n.cfg.DataDir) == e {
 		return
 	}
-	if err := disk.WriteFile(filepath.Join(n.cfg.DataDir, exposureFileName), []byte(e), 0o600); err != nil {
+	if err := disk.WriteFile(filepath.Join(n.cfg.DataDir, exposureFileName), []byte(e), 0o644); err != nil {
 		n.log.Warn("failed to record whether the node is on the network; retrying at the next start", "error", err)
 	}
 }
