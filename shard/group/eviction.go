@@ -48,9 +48,12 @@ func (c *Coordinator) evictGroups(ctx context.Context, nowMs int64) {
 	if !left.any() {
 		return
 	}
+	// A shard may stay crowded with groups that are too young, which every check must pass quickly.
+	beforeMs := nowMs - c.retention.Milliseconds()
+	candidates := c.expirable(func(g *groupEntry) bool { return !g.mirror.IsCopy() && (!g.empty() || g.idleSince(beforeMs)) })
 	var deletions errgroup.Group
 	deletions.SetLimit(maxConcurrentRemovals)
-	for _, name := range c.oldestFirst(c.expirable(func(g *groupEntry) bool { return !g.mirror.IsCopy() })) {
+	for _, name := range c.oldestFirst(candidates) {
 		if !left.any() || ctx.Err() != nil {
 			break
 		}

@@ -249,11 +249,10 @@ func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
 				_, err = c.propose(ctx, cmd)
 			}
 			c.logExpiryFailure(ctx, name, err)
-			return nil
+			return err
 		})
 	}
-	_ = deletions.Wait() // the goroutines return no errors
-	if checksIdle && ctx.Err() == nil {
+	if err := deletions.Wait(); err == nil && checksIdle && ctx.Err() == nil {
 		c.idleCheckedMs = nowMs
 	}
 	c.evictGroups(ctx, nowMs)
