@@ -148,7 +148,7 @@ func TestRunStopsOnCancel(t *testing.T) {
 	log, err := os.ReadFile(filepath.Join(cfg.Dir, "n2.log"))
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprintf("server --node-id n2 --data-dir %[1]s/n2 --grpc-addr %[2]s --http-addr %[3]s --http-api --raft-addr %[4]s --gossip-addr %[5]s"+
-		" --object-store file://%[1]s/objects --bootstrap-expect 3 --join %[6]s,%[7]s --log-level debug\n",
+		" --object-store file://%[1]s/objects --bootstrap-expect 3 --undelete-window 1h --join %[6]s,%[7]s --log-level debug\n",
 		cfg.Dir, loopback(cfg.GRPCPort+1), loopback(cfg.HTTPPort+1), loopback(cfg.RaftPort+1), loopback(cfg.GossipPort+1),
 		loopback(cfg.GossipPort), loopback(cfg.GossipPort+2)), string(log))
 }
