@@ -65,7 +65,7 @@ func TestOtherChangesNeedNoConfirmation(t *testing.T) {
 
 func TestUnconfirmedChangeCountsTheExpiringRecords(t *testing.T) {
 	f, id := newLedgerFixture(t)
-	f.Upload(t, id, 3)
+	f.UploadAs(t, "00000000010000000000000000.seg", id, 3) // The name dates the upload to 1970.
 	_, err := f.AlterTopic(t.Context(), &streamhousev1.AlterTopicRequest{
 		Name: "ledger", SetConfig: map[string]string{fsm.ConfigRetentionMs: "1"},
 	})

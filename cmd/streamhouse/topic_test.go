@@ -41,7 +41,7 @@ func TestLowerRetentionNeedsExecute(t *testing.T) {
 		require.Equal(t, exitFailed, r.code, flags)
 		require.Contains(t, r.stderr, "nothing was changed; add --execute")
 	}
-	require.Contains(t, s.ok("", "topic", "list"), " retention.ms=-1\n")
+	require.Contains(t, s.ok("", "topic", "list"), " retention.ms=-1 ")
 	require.Contains(t, s.ok("", "topic", "alter", "t", "--config", "retention.ms=90", "--execute"), " retention.ms=90\n")
 }
 

@@ -127,6 +127,7 @@ func TestUnselectedGroupsMakeTheirTopicsIncomplete(t *testing.T) {
 		for _, name := range []string{"selected", "excluded", "forgotten"} {
 			f.setGroup(name, fakeGroup{offsets: positions{"in": 4}})
 		}
+		f.setEnd("other", 10)
 		f.setGroup("unrelated", fakeGroup{offsets: positions{"other": 4}})
 		f.setGroup("denied", fakeGroup{errorCode: kerr.GroupAuthorizationFailed.Code})
 		require.Regexp(t, `^in: the offsets of the groups \["forgotten"\] are not copied.*\n$`, f.unselected())
