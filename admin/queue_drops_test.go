@@ -83,8 +83,9 @@ func TestDefaultQueueReportsItsAutomaticLettersAndTheirDeletion(t *testing.T) {
 		require.ErrorContains(t, errorOf(f.AlterOneTopic(t.Context(), lower)), "and its dead letters", "only the letters are left")
 
 		id, _ := f.Meta.View().PartitionID(name, 0)
-		f.Meta.MustApply(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: id, LogStartOffset: 6}))
-		<-time.After(5 * time.Second)
+		start, _ := f.Meta.View().ShareStart("q.redrive", id)
+		saved := &metav1.ShareOffset{PartitionId: id, Generation: start.Generation, Offset: 6, Drops: &metav1.ShareDrops{Deleted: 4, Failed: 2}}
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.SaveShareOffsets{Group: "q.redrive", Offsets: []*metav1.ShareOffset{saved}}))
 		require.EqualValues(t, 6, f.dropped().GetDeleted())
 	})
 }

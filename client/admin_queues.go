@@ -396,8 +396,9 @@ type RedriveResult struct {
 	Deleted int64
 	// Copied is how many of the requeued jobs were written to their topics again, from the copies in their letters.
 	Copied int64
-	// Waiting and WaitingCause are always zero, because a letter that must keep waiting fails the redrive.
-	Waiting      int64
+	// Waiting is always zero, because a letter that must keep waiting fails the redrive.
+	Waiting int64
+	// WaitingCause is always empty. The error of the redrive has the cause.
 	WaitingCause string
 }
 

@@ -31,12 +31,12 @@ func TestUnusableDueTimesBecomeLetters(t *testing.T) {
 func TestUnusableDueTimeNeverRunsNow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.DelayEnable, "true")
-		f.produce(deliverAt("2099-01-01T09:00:00"), deliverAt("99999999999999"))
+		f.produce(deliverAt("2099-01-01T09:00:00"), deliverAt("2199-01-01T00:00:00Z"))
 		f.pass(2 * time.Second)
 		require.Equal(t, []Letter{{0, 0, MalformedDueTime, false}, {1, 0, LateDueTime, false}}, get(f.world, &f.letters))
 
 		f.change(&metav1.ChangeShareGroup{SetConfig: map[string]string{groupconfig.DeadLetterEnable: "false"}})
-		f.produce(deliverAt("soon"), deliverAt("99999999999999"))
+		f.produce(deliverAt("soon"), deliverAt("2199-01-01T00:00:00Z"))
 		f.pass(2 * time.Second)
 		f.receive("")
 		require.Equal(t, Counts{Delayed: 1}, f.stats().Counts)
