@@ -27,6 +27,8 @@ const (
 	minElementBytes = 64
 	// tagsBytes is the size of the map that holds the unknown tagged fields of a struct, and tagBytes that of an entry.
 	tagsBytes, tagBytes = 352, 96
+	// maxKnownTag is above the tags that kmsg decodes in a request. It keeps the content of any other one encoded.
+	maxKnownTag = 15
 	// minScannedBytes is the size below which no request can cost much.
 	minScannedBytes = 256
 )
@@ -107,6 +109,11 @@ func (d *costScanner) field(f *wireField, depth int) {
 		d.bytes(4)
 	case wireList:
 		d.list(f, depth)
+	case wireNullable:
+		present := len(d.b) > 0 && int8(d.b[0]) != -1
+		if d.skip(1); present {
+			d.field(f.element, depth)
+		}
 	case wireStruct:
 		for i := range f.fields {
 			d.field(&f.fields[i], depth)
@@ -137,15 +144,19 @@ func (d *costScanner) taggedFields(depth int) {
 	if !d.compact {
 		return
 	}
-	count, _ := binary.Uvarint(d.b)
-	size := len(d.b)
-	if d.tags(); count == 0 || d.b == nil {
+	b := d.b
+	if d.tags(); d.b == nil || b[0] == 0 {
 		return
 	}
-	if depth == 0 { // A tagged field of the request itself can be a struct with more tags, of two bytes each.
-		count = uint64(size-len(d.b)) / 2
-	}
+	count, n := binary.Uvarint(b)
 	d.cost.decodedBytes += tagsBytes + int(count)*tagBytes
+	for b = b[n:]; count > 0 && depth == 0; count-- {
+		tag, n := binary.Uvarint(b)
+		size, m := binary.Uvarint(b[n:])
+		if b = b[n+m+int(size):]; tag <= maxKnownTag { // The field can be a struct with more tags, of two bytes each.
+			d.cost.decodedBytes += int(size) / 2 * tagBytes
+		}
+	}
 }
 
 // dropRepeatedQueries removes the repetitions from a request whose response describes each element. A description can

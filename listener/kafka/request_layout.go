@@ -16,7 +16,8 @@ const (
 	wireString
 	wireBytes
 	wireList
-	wireStruct // only as the element of a list
+	wireNullable // a byte that is -1 for null, and otherwise precedes a struct
+	wireStruct   // only as the element of the two kinds above
 )
 
 // wireField describes a field of a request, or the element of a list.
@@ -26,7 +27,7 @@ type wireField struct {
 	size int
 	// partitions is set for a list of partitions.
 	partitions bool
-	element    *wireField  // of a wireList
+	element    *wireField  // of a wireList or a wireNullable
 	fields     []wireField // of a wireStruct, without the tagged ones
 }
 
@@ -56,15 +57,19 @@ func deriveStruct(sample kmsg.Request, v reflect.Value) *wireField {
 	for i := range v.NumField() {
 		field, name := v.Field(i), v.Type().Field(i).Name
 		if field.Kind() == reflect.Struct || name == "Version" && v.Addr().Interface() == any(sample) {
-			continue // In a request, a struct outside a list is always a tagged field.
+			continue // In a request, a struct that is neither an element nor nullable is always a tagged field.
 		}
 		before, original := sample.AppendTo(nil), reflect.ValueOf(field.Interface())
 		f := change(field)
 		after := sample.AppendTo(nil)
 		// A tagged field is omitted while it has its default, so it adds a tag and a size to the one byte of change.
-		if tagged := f.kind != wireList && len(after) > len(before)+1; !tagged && !bytes.Equal(before, after) {
+		tagged := f.kind != wireList && f.kind != wireNullable && len(after) > len(before)+1
+		if !tagged && !bytes.Equal(before, after) {
 			if f.kind == wireList {
 				f.element, f.partitions = deriveElement(sample, field.Index(0)), name == "Partitions"
+			}
+			if f.kind == wireNullable {
+				f.element = deriveStruct(sample, field.Elem())
 			}
 			out.fields = append(out.fields, f)
 		}
@@ -94,8 +99,10 @@ func change(v reflect.Value) wireField {
 		f.kind = wireString
 		v.SetString("x")
 	case reflect.Pointer:
-		f.kind = wireString
-		v.Set(reflect.ValueOf(new("x")))
+		v.Set(reflect.New(v.Type().Elem()))
+		if f.kind = wireNullable; v.Elem().Kind() != reflect.Struct {
+			f.kind = change(v.Elem()).kind
+		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		if f.kind = wireList; v.Type().Elem().Kind() == reflect.Uint8 {
