@@ -50,7 +50,7 @@ func findGroupConfigs(t *testing.T, released *version) configInputs {
 	t.Helper()
 	in := findConfigs(t, released, kmsg.ConfigResourceTypeGroupConfig, "fsm/groupconfig/table.go")
 	require.Contains(t, in.values["share.ordering"], "KEY")
-	require.Contains(t, in.values["share.record.lock.duration.ms"], "3600001")
+	require.Contains(t, in.values["share.record.lock.duration.ms"], "1001")
 	return in
 }
 

@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
+
+// retiredFields matches the optional fields with which a redrive used to succeed although letters kept waiting.
+var retiredFields = regexp.MustCompile(`^post /queues/\{queue\}/redrive response\..*\.waiting(_cause)?\b`)
 
 // Every operation, parameter, field and enum value of the latest release's OpenAPI document still exists with the same
 // type, and no request needs more than it did. TestOpenAPI checks that the document matches the binary.
@@ -19,7 +23,7 @@ func TestReleasedHTTPRoutesRemain(t *testing.T) {
 	require.Greater(t, len(before.offers), 1000)
 	require.NotEmpty(t, before.demands)
 	for fact := range before.offers {
-		assert.True(t, now.offers[fact], "the release had %s", fact)
+		assert.Equal(t, !retiredFields.MatchString(fact), now.offers[fact], "the release had %s", fact)
 	}
 	for fact, parent := range now.demands {
 		_, demanded := before.demands[fact]
