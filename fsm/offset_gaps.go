@@ -18,7 +18,7 @@ import (
 // No record follows a gap before its filler is in the bucket, so a later recovery resumes after the gap even without a
 // metadata backup. docs/internals/adr/0070-offset-gaps.md gives the reasons.
 
-// OffsetGap is the default and the largest number of offsets that a recovery or a forced promotion skips. A shard
+// OffsetGap is the default and the largest number of offsets that a recovery skips. A shard
 // rejects writes long before that many offsets of a partition await their upload.
 const OffsetGap = 1 << 30
 
@@ -104,6 +104,18 @@ func (rb *rebuild) filledGaps(p *Partition) (gaps offsetset.Set) {
 		}
 	}
 	return gaps
+}
+
+// foundForcedPromotion reports whether the bucket has the offset gap of a forced promotion that the backup has missed.
+func (rb *rebuild) foundForcedPromotion(v *View, mirror string) bool {
+	for t := range v.MirrorTopics(mirror) {
+		for p := range v.PartitionsOf(t) {
+			if rb.filledGaps(p).Skip(p.promotedEnd) > p.promotedEnd {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // raiseRecoveredLevel takes a recovered view that is not published yet through the switch to a feature level.

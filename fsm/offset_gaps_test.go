@@ -89,6 +89,22 @@ func TestOnlyChangelogsOfKafkaStreamsGetNoOffsetGap(t *testing.T) {
 	require.NotEmpty(t, partitionOf(t, v, "db-changelog", 0).OffsetGaps)
 }
 
+func TestRecoveryReleasesTheGroupsOfAForcedPromotionThatTheBackupHasMissed(t *testing.T) {
+	for _, forced := range []bool{false, true} {
+		c := newMirroringCluster(t, "")
+		require.True(t, c.extend("a", true, 0, 5))
+		backup := c.state.View()
+		if forced {
+			c.putFiller("b", "orders", 5)
+		} else {
+			c.put("b", "orders", 0, 5, 7)
+		}
+		v, _ := c.recoverWithGaps(backup)
+		require.True(t, v.Mirrors()[0].Finished)
+		require.Equal(t, forced, v.Mirrors()[0].GroupsReleased)
+	}
+}
+
 func TestReadPassesADeletedOffsetGap(t *testing.T) {
 	p := &Partition{LogStart: 200, OffsetGaps: offsetset.Set{{From: 100, To: 200}}}
 	for offset, want := range map[int64]int64{99: 99, 100: 200, 150: 200, 200: 200, 201: 201} {

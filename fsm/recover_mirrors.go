@@ -107,6 +107,10 @@ func (rb *rebuild) pauseMirrors(v *View) {
 			mr.Paused, mr.Recovered = true, true
 			rb.result.PausedMirrors = append(rb.result.PausedMirrors, mr.Name)
 		}
+		// A group that is not released would take its final offsets from the source, and skip the input of lost output.
+		if mr.Finished && !known.Finished && rb.foundForcedPromotion(v, mr.Name) {
+			mr.GroupsReleased = true
+		}
 		v.setMirror(&mr)
 	}
 }

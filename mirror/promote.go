@@ -22,6 +22,10 @@ const (
 	maxPromoteTimeout     = time.Hour
 )
 
+// PromotionGap is the number of offsets that a forced promotion skips after the source's last known end. It also covers
+// the offset gap of a recovery of the source that the mirror has not seen.
+const PromotionGap = 2 * fsm.OffsetGap
+
 // probeTimeout limits the wait for the source in a request that must also work without it.
 const probeTimeout = 2 * time.Second
 
@@ -53,7 +57,7 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 		release := pending.coversAllUnpromoted() // It is final, and the groups of remaining topics still need their offsets copied.
 		promote := &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}
 		if sel.view.FeatureLevel() >= fsm.FeatureLevelSafeDefaults {
-			promote.OffsetGap, promote.SourceEnds = fsm.OffsetGap, uncopiedEnds(sel.view, status)
+			promote.OffsetGap, promote.SourceEnds = PromotionGap, uncopiedEnds(sel.view, status)
 		}
 		change.Change = &metav1.ChangeMirror_Promote_{Promote: promote}
 		switch {

@@ -111,7 +111,7 @@ func TestForcedPromotionNeedsNoSource(t *testing.T) {
 		require.Equal(t, []int64{4, 10}, []int64{got.GetProgress().GetLagRecords(), got.GetPartitions()[0].GetSourceEndOffset()})
 		id, _ := f.group.View().PartitionID("b", 0)
 		p, _ := f.group.View().Partition(id)
-		require.Equal(t, offsetset.Set{{From: 6, To: 10 + fsm.OffsetGap}}, p.OffsetGaps, "the gap starts at the copy, and counts from the source")
+		require.Equal(t, offsetset.Set{{From: 6, To: 10 + PromotionGap}}, p.OffsetGaps, "the gap starts at the copy, and counts from the source")
 		require.False(t, f.mirror().GroupsReleased)
 		f.requireStates("promoted", "promoted", "mirroring")
 		f.promote(true, "c")

@@ -98,5 +98,5 @@ func TestQueueFailoverRepeatsNoJobBehindADelayedOne(t *testing.T) {
 	primary.KillAll()
 	standby.promote("primary", "--force", "--yes")
 	standby.write(name, 0, 1)
-	require.EqualValues(t, 1+accepted+fsm.OffsetGap, standby.work(name, name, 1))
+	require.EqualValues(t, 1+accepted+2*fsm.OffsetGap, standby.work(name, name, 1))
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -64,5 +63,5 @@ func TestMirrorOfARecoveredSource(t *testing.T) {
 	standby.promote("primary", "--force", "--yes")
 	standby.write("shortened", 0, 1)
 	require.Equal(t, []int64{15}, standby.copiedEnds("primary", "shortened"))
-	require.GreaterOrEqual(t, standby.read("shortened")[0][15].Offset, int64(15+fsm.OffsetGap))
+	require.Greater(t, standby.read("shortened")[0][15].Offset, primary.ends("shortened")[0])
 }

@@ -140,7 +140,7 @@ func (x *mirrorRun) checkEnds(context.Context) (err error) {
 			x.mover.count(followedTrims)
 		}
 		view := x.c.Metadata()
-		if _, forced := x.forcedTopics.Load(p.Topic); forced && x.plan.Source.RecoverAt == 0 {
+		if _, forced := x.forcedTopics.Load(p.Topic); forced {
 			if next, lost := view.FirstLoggedOffset(manifestOf(view, p)), x.log.CommittedEnd(p, false); next < lost {
 				err = errors.Join(err, fmt.Errorf("%s: %s continues at offset %d, but its source had reached %d", history.Reused, p, next, lost))
 			}
