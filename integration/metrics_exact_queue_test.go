@@ -75,7 +75,7 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	_, err = queues.Receive(callContext(t), &streamhousev1.ReceiveRequest{Queue: "mailer", MaxRecords: -1})
 	require.Equal(t, "INVALID_FIELD", harness.Reason(err), harness.Describe(err))
 
-	const mailer, lossy = `queue="mailer",`, `queue="lossy",`
+	const mailer, lossy, malformed = `queue="mailer",`, `queue="lossy",`, `queue="timed",reason="failed"`
 	requireExpectations(t, p, slices.Concat(
 		expectSums("streamhouse_queue_records", map[string]float64{
 			mailer + `state="dead"`: 1, mailer + `state="ready"`: 2, mailer + `state="locked"`: 3, mailer + `state="delayed"`: 4, mailer + `state="blocked"`: 5,
@@ -87,7 +87,7 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 			`queue="timed",outcome="accepted"`: 1,
 		}),
 		expectSums("streamhouse_queue_dropped_records_total", map[string]float64{
-			lossy + `reason="failed"`: 7, lossy + `reason="retention"`: 0, lossy + `reason="reset"`: 0,
+			lossy + `reason="failed"`: 7, lossy + `reason="retention"`: 0, lossy + `reason="reset"`: 0, malformed: 1,
 		}),
 		expectSums("streamhouse_queue_malformed_due_times_total", map[string]float64{mailer: 0, lossy: 0, `queue="timed",`: 1}),
 		expectSums("streamhouse_queue_full_partitions", map[string]float64{mailer: 0}),
@@ -106,7 +106,9 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 
 	_, err = queues.ResetQueue(callContext(t), &streamhousev1.ResetQueueRequest{Name: "lossy", To: &streamhousev1.ResetQueueRequest_Latest{Latest: true}})
 	require.NoError(t, err)
-	requireExpectations(t, p, expectSums("streamhouse_queue_dropped_records_total", map[string]float64{lossy + `reason="failed"`: 7, lossy + `reason="reset"`: 12}))
+	requireExpectations(t, p, expectSums("streamhouse_queue_dropped_records_total", map[string]float64{
+		lossy + `reason="failed"`: 7, lossy + `reason="reset"`: 12, malformed: 1,
+	}))
 
 	createLetters()
 	_, err = queues.DeleteQueue(callContext(t), &streamhousev1.DeleteQueueRequest{Name: "lossy"})
