@@ -47,6 +47,9 @@ type RedriveResult struct {
 	Deleted    int64  `json:"deleted" doc:"The letters whose jobs were not delivered, because the originals are gone and no copy could take their place."`
 	Copied     int64  `json:"copied" doc:"How many of the requeued jobs were written to their topics again, from the copies in their letters."`
 	NextCursor string `json:"next_cursor,omitzero" doc:"The cursor with which to continue. It is absent if the redrive is complete."`
+
+	Waiting      int64  `json:"waiting,omitzero" doc:"Always absent, because a letter that must keep waiting fails the redrive."`
+	WaitingCause string `json:"waiting_cause,omitzero" doc:"Always absent, because a letter that must keep waiting fails the redrive."`
 }
 
 type resetQueueInput struct {
