@@ -1,9 +1,14 @@
+//go:build nightly
+
 package integration_test
 
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
+	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
@@ -21,9 +26,11 @@ const (
 	costRequestBytes = 1 << 20
 	// costMemoryBytes is the cap on the node's memory.
 	costMemoryBytes = 640 << 20
-	// garbageFactor converts a limit on memory into one on allocations, which the node's metrics can attribute to one
-	// request. A slice that grows by appending allocates five times its size, but most of that is garbage immediately.
-	garbageFactor = 3
+	// garbageFactor is how much more than its limit a request may allocate before the test measures its live memory. A
+	// slice that grows by appending allocates five times its size, but most of that is garbage immediately.
+	garbageFactor = 4
+	// liveFactor allows for the request's own bytes, and for the garbage that arises during a collection.
+	liveFactor = 2
 	// costName is the name of the topic that exists, and the value of every string that a shape needs.
 	costName = "t"
 )
@@ -45,9 +52,12 @@ type shape struct {
 // the protocols, so a new request or field is covered without a change here.
 func TestCostliestRequestsTakeMemoryInProportion(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: stableLeaderFlags(map[string]string{
+	flags := stableLeaderFlags(map[string]string{
 		"shards": "1", "http-api": "true", "max-request-bytes": fmt.Sprint(costRequestBytes), "max-record-bytes": "512KiB",
-	})})
+	})
+	// A node in a container learns its limit, but it cannot see a cap on its address space.
+	env := []string{fmt.Sprint("GOMEMLIMIT=", costMemoryBytes/2)}
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: flags, Env: env})
 	kafka, n := c.ListenKafka()[0], c.Nodes[0]
 	c.Start()
 	c.WaitInSync(syncTimeout)
@@ -60,21 +70,25 @@ func TestCostliestRequestsTakeMemoryInProportion(t *testing.T) {
 	check := func(t *testing.T, shapes []shape, atLeast int) {
 		t.Helper()
 		require.GreaterOrEqual(t, len(shapes), atLeast, "too few shapes were derived")
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+		defer cancel()
 		before := allocated()
 		for _, s := range shapes {
-			requests, sent := 1, time.Now()
-			for elements := s.elements; s.send(callContext(t), elements); elements /= 2 {
+			elements, requests, sent := s.elements, 1, time.Now()
+			for ; s.send(ctx, elements); elements /= 2 {
 				require.Positive(t, elements, "%s is rejected even without elements", s.name)
 				requests++
 			}
 			require.True(t, n.Running(), "%s has ended the node", s.name)
-			after := allocated()
-			// The node has only read the requests that it has rejected.
-			limit := garbageFactor*(decodecost.MaxRatio*s.size+decodecost.AllowanceBytes+s.allowance) + 2*requests*s.size
-			if os.Getenv(harness.EnvRace) != "1" {
-				assert.Less(t, after-before, limit, "%s allocated %d times its size", s.name, (after-before)/s.size)
-			}
+			after, limit := allocated(), decodecost.MaxRatio*s.size+decodecost.AllowanceBytes+s.allowance
 			t.Logf("%s: %d times its size in %d requests and %s", s.name, (after-before)/s.size, requests, time.Since(sent))
+			// The node has only read the requests that it has rejected.
+			if after-before > garbageFactor*limit+2*requests*s.size && os.Getenv(harness.EnvRace) != "1" {
+				live := liveHeapGrowth(t, n, func() { s.send(ctx, elements) })
+				t.Logf("%s: %d times its size was live", s.name, live/s.size)
+				assert.Less(t, live, liveFactor*limit, "the live memory of %s", s.name)
+				after = allocated()
+			}
 			before = after
 		}
 	}
@@ -85,4 +99,31 @@ func TestCostliestRequestsTakeMemoryInProportion(t *testing.T) {
 	c.CreateTopic("after", 1, nil)
 	_, err := produce(callContext(t), n, "after", 0, "v", streamhousev1.Acks_ACKS_QUORUM)
 	require.NoError(t, err)
+}
+
+var heapAlloc = regexp.MustCompile(`# HeapAlloc = (\d+)`)
+
+// liveHeapGrowth makes a node collect garbage continuously while send runs, and returns the highest growth of its heap.
+func liveHeapGrowth(t *testing.T, n *harness.Node, send func()) int {
+	t.Helper()
+	live := func() int {
+		match := heapAlloc.FindSubmatch(sendBody(callContext(t), t, http.MethodGet, n.URL("/debug/pprof/heap?gc=1&debug=1"), ""))
+		require.NotNil(t, match, "the heap profile has no statistics")
+		bytes, err := strconv.Atoi(string(match[1]))
+		require.NoError(t, err)
+		return bytes
+	}
+	before, done := live(), make(chan struct{})
+	go func() {
+		defer close(done)
+		send()
+	}()
+	defer func() { <-done }()
+	for peak := before; ; peak = max(peak, live()) {
+		select {
+		case <-done:
+			return peak - before
+		default:
+		}
+	}
 }

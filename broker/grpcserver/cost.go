@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -20,6 +21,9 @@ const (
 	slotBytes = 32
 	// entryBytes is what an entry needs in a growing map.
 	entryBytes = 96
+	// idBytes is what a handler needs for a number in another node's list. Those numbers are distinct ids or offsets, so
+	// nearly all of a long list have at least three bytes.
+	idBytes = 48
 	// maxDepth limits the nesting of messages, and with it the stack.
 	maxDepth = 64
 )
@@ -40,7 +44,7 @@ type layout struct{ fields []fieldLayout }
 
 type fieldLayout struct {
 	bytes   int     // the cost of each occurrence
-	packed  int     // the size of a decoded number, if the field is a list of numbers
+	packed  int     // the cost of a number, if the field is a list of numbers
 	message *layout // nil unless the field is a message
 	records bool    // the field is a list of records
 	encoded bool    // the field has the type bytes, and its handler decodes the message
@@ -92,6 +96,8 @@ func newLayout(d protoreflect.MessageDescriptor, known map[protoreflect.FullName
 			continue
 		case field.Kind() == protoreflect.StringKind, field.Kind() == protoreflect.BytesKind:
 			f.bytes = 2 * slotBytes
+		case d.ParentFile().Package() == nodev1.File_streamhouse_node_v1_node_proto.Package():
+			f.bytes, f.packed = idBytes, idBytes
 		case field.Kind() == protoreflect.Int32Kind, field.Kind() == protoreflect.Uint32Kind:
 			f.bytes, f.packed = slotBytes/2, 4
 		default:
@@ -132,7 +138,7 @@ func (l *layout) measure(b []byte, depth int) (c cost, _ error) {
 		switch {
 		case kind != protowire.BytesType:
 		case f.packed > 0:
-			inner.message = f.packed * len(value) // A number can be as short as one byte.
+			inner.message = f.packed * countVarints(value)
 		case f.message != nil:
 			inner, err = f.message.measure(value, depth+1)
 		}
@@ -146,6 +152,14 @@ func (l *layout) measure(b []byte, depth int) (c cost, _ error) {
 		}
 	}
 	return c, nil
+}
+
+// countVarints counts the last bytes of varints. No request has a list of numbers with a fixed size.
+func countVarints(packed []byte) (n int) {
+	for _, c := range packed {
+		n += int(^c >> 7)
+	}
+	return n
 }
 
 // consumeField parses the first field of b. The value is without its length, if it has one. n is the size of the whole

@@ -46,6 +46,7 @@ func TestEmptyElementsAreRejectedBeforeTheyAreDecoded(t *testing.T) {
 		&streamhousev1.CommitTransactionRequest{Writes: []*streamhousev1.TransactionWrite{{}}},
 		&streamhousev1.CreateQueueRequest{Topics: []string{""}},
 		&nodev1.AppendRequest{Batches: []*nodev1.PartitionBatch{{}}},
+		&nodev1.GetUsageRequest{PartitionIds: []uint64{0}},
 	} {
 		data := bytes.Repeat(marshal(t, one), 1<<20)
 		var before, after runtime.MemStats
@@ -88,8 +89,10 @@ func TestShortElementsAreAccepted(t *testing.T) {
 	cursors, commit := &streamhousev1.ConsumePartitionsRequest{}, &streamhousev1.CommitOffsetRequest{}
 	trim, tails := &streamhousev1.TrimTopicRequest{BeforeOffsets: make(map[int32]int64)}, &nodev1.AwaitTailsRequest{}
 	offsets, probes, queues := &nodev1.CommitOffsetsRequest{}, &nodev1.ProbePartitionsRequest{}, &nodev1.GetQueuePartitionsRequest{}
+	usage := &nodev1.GetUsageRequest{}
 	for i := range int32(100_000) {
 		id := uint64(i + 1)
+		usage.PartitionIds = append(usage.PartitionIds, id)
 		cursors.Open = append(cursors.Open, &streamhousev1.Cursor{Id: id, Topic: "t", Partition: i})
 		cursors.CursorCredits = append(cursors.CursorCredits, &streamhousev1.CursorCredit{Id: id, Bytes: 1})
 		if i < 10_000 {
@@ -102,7 +105,7 @@ func TestShortElementsAreAccepted(t *testing.T) {
 		queues.Keys = append(queues.Keys, &nodev1.QueuePartitionKey{PartitionId: id})
 	}
 	for _, req := range []proto.Message{
-		cursors, commit, trim, tails, offsets, probes, queues, &streamhousev1.ProduceBatchRequest{Records: records},
+		cursors, commit, trim, tails, offsets, probes, queues, usage, &streamhousev1.ProduceBatchRequest{Records: records},
 		&streamhousev1.CommitTransactionRequest{Writes: []*streamhousev1.TransactionWrite{{Records: records}}},
 	} {
 		got := req.ProtoReflect().New().Interface()

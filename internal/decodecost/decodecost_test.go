@@ -19,6 +19,7 @@ func TestOnlyTextsOfNearlyEmptyElementsAreRejected(t *testing.T) {
 		{JSON, `{"":0},`, true},
 		{JSON, `[[]],`, true},
 		{JSON, `0,`, true},
+		{JSON, `"",`, true},
 		{JSON, `"\\",{},`, true},
 		{JSON, `123,`, false},
 		{JSON, `"\"{},{},{}",`, false},

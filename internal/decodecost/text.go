@@ -4,7 +4,7 @@ const (
 	// objectBytes is the size of the smallest map[string]any that has an entry.
 	objectBytes = 336
 	// valueBytes is the size of a value in an interface, with its place in a growing slice or map.
-	valueBytes = 48
+	valueBytes = 64
 	// nodeBytes is the size of the two nodes of an entry in YAML, with their tokens.
 	nodeBytes = 400
 )
