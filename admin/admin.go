@@ -60,11 +60,12 @@ func New(cfg Config) (*Admin, error) {
 // QueueService returns the component that serves the consumers of queues.
 func (a *Admin) QueueService() *queue.Service { return a.Cluster.queues }
 
-// Run samples the lag of consumer groups and the rates of topics. It returns nil when ctx is done. Requests are served
-// even if Run is not running.
+// Run samples the lag of consumer groups and the rates of topics, and maintains the dead letters of queues. It returns
+// nil when ctx is done. Requests are served even if Run is not running.
 func (a *Admin) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { a.lagMonitor.Run(ctx) })
+	wg.Go(func() { a.QueueService().Run(ctx) })
 	wg.Go(func() { a.Cluster.charts.Run(ctx) })
 	wg.Wait()
 	return nil

@@ -66,7 +66,7 @@ func TestDestructiveTopicChangesAreAuditedWithoutSecurity(t *testing.T) {
 	f.Meta.FinishUpgrade(t)
 	a, ctx := f.recordAudit(t), t.Context()
 	alter := func(o TopicOptions, key, value string) error {
-		return f.AlterTopics(ctx, []TopicChange{{Name: "t", Set: map[string]string{key: value}}}, o)[0].Err
+		return f.AlterTopics(ctx, []TopicChange{{Name: "t", Set: map[string]string{key: value}, Confirm: true}}, o)[0].Err
 	}
 	a.requireOne(errorOf(f.DeleteRecords(ctx, "t", 0, 3, time.Minute)), `partition 0, below offset 3. Previously: log start offset 0\.`)
 	a.requireNone(errorOf(f.DeleteRecords(ctx, "t", 0, 3, time.Minute)))

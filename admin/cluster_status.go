@@ -103,6 +103,9 @@ func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
 	if s.MetadataLeader == "" {
 		s.MissingVoters = membership.Missing
 	}
+	if state := view.Access(); state.Mode() == access.Off {
+		s.UnenforcedAcls = uint32(len(state.ACLs()))
+	}
 	if outdated {
 		s.Outdated, s.OutdatedSince = true, a.cfg.CurrentAt()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/admin/health"
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
@@ -75,6 +76,18 @@ func TestStatusNamesTheBusiestTopicOnlyToThoseWhoMayDescribeIt(t *testing.T) {
 			require.Equal(t, want, s.GetNodes()[0].GetReport().GetBusiestTopic())
 		}
 	})
+}
+
+func TestStatusCountsTheACLsThatTheModeIgnores(t *testing.T) {
+	f := newFixture(t)
+	f.Meta.FinishUpgrade(t)
+	acl := &metav1.Acl{User: "bob", Host: "*", ResourceType: "topic", Name: "t", Operation: "all", Deny: true}
+	for mode, want := range map[string]uint32{"off": 1, "observe": 0} {
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeAccess{Mode: mode, AddAcls: []*metav1.Acl{acl}}))
+		s, err := f.GetClusterStatus(t.Context(), nil)
+		require.NoError(t, err)
+		require.Equal(t, want, s.GetUnenforcedAcls(), mode)
+	}
 }
 
 func TestStatusBlamesTheCertificateAndNotTheNetwork(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
@@ -84,6 +85,7 @@ type GroupPartition struct {
 
 	id    uint64
 	shard uint32
+	gaps  offsetset.Set
 }
 
 // LagEnd returns the offset at which the lag ends, or -1 if it is unknown. It is beyond the data end if the group has
@@ -219,7 +221,7 @@ func (a *Groups) groupPartitions(ctx context.Context, g *group.NamedState, offse
 			continue
 		}
 		stored, _ := view.Partition(id)
-		p.id, p.shard, p.LogStart = id, stored.Shard, stored.LogStart
+		p.id, p.shard, p.LogStart, p.gaps = id, stored.Shard, stored.LogStart, stored.OffsetGaps
 		out = append(out, *p)
 	}
 	slices.SortFunc(out, func(x, y GroupPartition) int {

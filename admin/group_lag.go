@@ -79,7 +79,7 @@ func (p *GroupPartition) setLogEnd(ends shard.Bounds) {
 		return
 	}
 	if ends.DataEnd > p.HighWatermark {
-		p.HighWatermark, p.Lag = ends.DataEnd, group.Lag(p.Committed, p.LogStart, ends.DataEnd)
+		p.HighWatermark, p.Lag = ends.DataEnd, group.Lag(p.Committed, p.LogStart, ends.DataEnd, p.gaps)
 	}
 	p.LogEnd = new(max(ends.HighWatermark, p.HighWatermark))
 }
@@ -107,7 +107,8 @@ func (a *Groups) addHighWatermarks(ctx context.Context, partitions []GroupPartit
 				return
 			}
 			for i, p := range list {
-				p.HighWatermark, p.Lag = max(results[i].HighWatermark, p.LogStart), group.Lag(p.Committed, p.LogStart, results[i].HighWatermark)
+				end := results[i].HighWatermark
+				p.HighWatermark, p.Lag = max(end, p.LogStart), group.Lag(p.Committed, p.LogStart, end, p.gaps)
 			}
 		})
 	}

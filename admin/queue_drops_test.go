@@ -35,7 +35,7 @@ func (f *queueFixture) dropped() *streamhousev1.QueueDrops {
 
 func TestResetCountsOnlyTheUnsettledRecordsThatItSkips(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) {
-		require.NoError(t, f.create("q", nil, "jobs"))
+		require.NoError(t, f.create("q", map[string]string{groupconfig.DeadLetterEnable: "false"}, "jobs"))
 		f.settleWhere(f.lockAll(), streamhousev1.SettleAction_SETTLE_ACTION_REJECT, func(_ int32, offset int64) bool { return offset == 1 })
 		f.Store(t, f.jobs.PartitionIDs[0], "d", "e", "f")
 		for offset, want := range []int64{0, 1, 1, 2, 3, 4, 5} {
@@ -59,6 +59,34 @@ func TestResetCountsOnlyTheUnsettledRecordsThatItSkips(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 8, listed.GetQueues()[0].GetDropped().GetSkipped())
 		require.InDelta(t, time.Now().UnixMilli(), f.dropped().GetLastMs(), 10_000)
+	})
+}
+
+func TestDefaultQueueReportsItsAutomaticLettersAndTheirDeletion(t *testing.T) {
+	withQueues(t, func(t *testing.T, f *queueFixture) {
+		const name = "__dead.jobs"
+		require.NoError(t, f.create("q", nil, "jobs"))
+		summary := f.state(t.Context()).GetSummary()
+		require.Equal(t, []any{name, new(int64(0))}, []any{summary.GetDeadLetterTopic(), summary.DeadLetters})
+		require.ErrorContains(t, errorOf(f.CreateOneTopic(t.Context(), NewTopic{Name: name, Partitions: 1})), "reserved")
+
+		f.settleWhere(f.lockAll(), streamhousev1.SettleAction_SETTLE_ACTION_REJECT, func(int32, int64) bool { return true })
+		<-time.After(5 * time.Second)
+		require.Equal(t, new(int64(6)), f.state(t.Context()).DeadLetters)
+		require.Nil(t, f.dropped())
+		require.ErrorContains(t, errorOf(f.AlterOneTopic(t.Context(), TopicChange{Name: name, Partitions: 2})), "reserved")
+
+		for _, id := range f.jobs.PartitionIDs {
+			f.Meta.MustApply(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: id, LogStartOffset: 3}))
+		}
+		lower := TopicChange{Name: "jobs", Set: map[string]string{fsm.ConfigRetentionMs: "1000"}}
+		require.ErrorContains(t, errorOf(f.AlterOneTopic(t.Context(), lower)), "and its dead letters", "only the letters are left")
+
+		id, _ := f.Meta.View().PartitionID(name, 0)
+		start, _ := f.Meta.View().ShareStart("q.redrive", id)
+		saved := &metav1.ShareOffset{PartitionId: id, Generation: start.Generation, Offset: 6, Drops: &metav1.ShareDrops{Deleted: 4, Failed: 2}}
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.SaveShareOffsets{Group: "q.redrive", Offsets: []*metav1.ShareOffset{saved}}))
+		require.EqualValues(t, 6, f.dropped().GetDeleted())
 	})
 }
 

@@ -112,16 +112,47 @@ const hiddenTopic = "(hidden)"
 
 // newSummary returns the summary of a queue without its counts, and the partitions that it covers.
 func (a *Queues) newSummary(ctx context.Context, view *fsm.View, g *fsm.ShareGroup) (*streamhousev1.QueueSummary, []share.Key) {
-	letters := groupconfig.ShareOf(view.GroupConfig(g.Name)).DeadLetterTopic
+	config, topics := groupconfig.ShareOf(view.GroupConfig(g.Name)), a.visibleTopics(ctx, view, g)
+	letters := config.DeadLetterTopic
 	if letters != "" && a.locator.IsHidden(ctx, access.Topic(letters)) && !a.auth.Allows(ctx, access.DescribeConfigs, access.Group(g.Name)) {
 		letters = hiddenTopic
 	}
+	if config.AutomaticLetters(view) {
+		letters = automaticLetterTopic(view, g, topics)
+	}
 	s := &streamhousev1.QueueSummary{Name: g.Name, Counts: &streamhousev1.QueueCounts{}, DeadLetterTopic: letters, DeletedTopics: a.visibleDeletedTopics(ctx, g)}
-	topics := a.visibleTopics(ctx, view, g)
 	for _, t := range topics {
 		s.Topics = append(s.Topics, t.Name)
 	}
+	for _, key := range sharePartitions(share.RedriveGroup(g.Name), a.visibleLetterTopics(ctx, view, g)...) {
+		start, _ := view.ShareStart(key.Group, key.PartitionID)
+		if d := start.Drops.OfLetters(); d.Deleted > 0 {
+			addToSummary(s, &streamhousev1.QueuePartition{Dropped: &streamhousev1.QueueDrops{Deleted: d.Deleted, LastMs: d.LastMs}})
+		}
+	}
 	return s, sharePartitions(g.Name, topics...)
+}
+
+// automaticLetterTopic returns the name of one of a queue's automatic dead-letter topics, and prefers one that exists.
+func automaticLetterTopic(view *fsm.View, g *fsm.ShareGroup, visible []*fsm.Topic) string {
+	for _, t := range visible {
+		if letters, ok := view.LetterTopic(t); ok {
+			return letters.Name
+		}
+	}
+	switch {
+	case len(visible) > 0:
+		return fsm.LetterTopicName(visible[0].Name)
+	case len(view.ShareTopics(g)) > 0:
+		return hiddenTopic
+	default:
+		return ""
+	}
+}
+
+func (a *Queues) visibleLetterTopics(ctx context.Context, view *fsm.View, g *fsm.ShareGroup) []*fsm.Topic {
+	hidden := func(t *fsm.Topic) bool { return a.locator.IsHidden(ctx, access.Topic(t.Name)) }
+	return slices.DeleteFunc(groupconfig.LetterTopics(view, g), hidden)
 }
 
 func sharePartitions(group string, topics ...*fsm.Topic) (keys []share.Key) {
@@ -184,12 +215,13 @@ func (a *Queues) countDeadLetters(ctx context.Context, view *fsm.View, timeout t
 	var counts errgroup.Group
 	counts.SetLimit(concurrentCounts)
 	for _, q := range queues {
-		t, exists := view.Topic(q.GetDeadLetterTopic())
-		if !exists || a.locator.IsHidden(ctx, access.Topic(t.Name)) {
+		g, _ := view.ShareGroup(q.GetName())
+		topics := a.visibleLetterTopics(ctx, view, g)
+		if len(topics) == 0 && !fsm.IsLetterTopic(q.GetDeadLetterTopic()) {
 			continue
 		}
 		counts.Go(func() error {
-			if n, known := a.queues.CountLetters(ctx, view, q.GetName(), t); known {
+			if n, known := a.queues.CountLetters(ctx, view, q.GetName(), topics...); known {
 				q.DeadLetters = &n
 			}
 			return nil

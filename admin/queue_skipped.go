@@ -2,10 +2,10 @@ package admin
 
 import (
 	"context"
-	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // resetEffect is what a restart does to a share partition.
@@ -26,9 +26,13 @@ func (a *Queues) accountForReset(ctx context.Context, view *fsm.View, c *metav1.
 			LastMs: d.GetLastMs(), UnusableDueTimes: p.GetUnusableDueTimes(),
 		}
 		// Without a count from the leader, all offsets that are not known to be settled count, so that no drop goes unreported.
-		switch unknown := saved.Settled().CountMissing(p.GetStartOffset(), o.GetOffset()); {
+		settled := saved.Settled()
+		if stored, ok := view.Partition(o.GetPartitionId()); ok {
+			settled = settled.Union(stored.OffsetGaps)
+		}
+		switch unknown := settled.CountMissing(p.GetStartOffset(), o.GetOffset()); {
 		case p.GetUnavailable() && unknown > 0:
-			drops.Skipped, drops.LastMs = drops.Skipped+unknown, time.Now().UnixMilli()
+			drops.Skipped, drops.LastMs = drops.Skipped+unknown, clustertime.Now().UnixMilli()
 		case !accounts && drops.Skipped == 0: // The leader may be too old to count.
 			drops.Skipped = min(unknown, queueLag(p.GetCounts()))
 		}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -50,6 +50,8 @@ type TopicChange struct {
 	Unset      []string
 	// EnableCompaction ends the hold on a topic that had the compact policy before fsm.FeatureLevelMerges.
 	EnableCompaction bool
+	// Confirm accepts that the change can delete records. KafkaRules implies it, because Kafka's requests cannot say so.
+	Confirm bool
 	// BasedOn is the fsm.ConfigChecksum of the configs from which the change was derived, or 0. If the topic has other
 	// configs by now, the change fails with an error for which fsm.IsConfigConflict is true.
 	BasedOn uint64
@@ -71,15 +73,16 @@ type topicRequest struct {
 	newPartitions int
 	// reserve charges partitions to the caller's quota.
 	reserve func(ctx context.Context, partitions int) (finish func(error), err error)
-	// nowMs returns the time of all commands. The clock is read for the first command, so that the wait for a barrier
-	// does not backdate a deletion.
-	nowMs func() int64
+	// deletedMs returns the time of all deletions, and nowMs that of all other commands. The clock is read for the first
+	// command, so that the wait for a barrier does not backdate a deletion.
+	nowMs, deletedMs func() int64
 }
 
 func (a *Topics) newTopicRequest(topics int, options TopicOptions) *topicRequest {
 	return &topicRequest{
 		a: a, TopicFinder: a.locator.NewTopicFinder(), TopicOptions: options, results: make([]locate.TopicResult, topics),
-		reserve: a.auth.ReservePartitions, nowMs: sync.OnceValue(func() int64 { return time.Now().UnixMilli() }),
+		reserve: a.auth.ReservePartitions, nowMs: sync.OnceValue(func() int64 { return clustertime.Now().UnixMilli() }),
+		deletedMs: sync.OnceValue(func() int64 { return clustertime.Latest().UnixMilli() }),
 	}
 }
 
@@ -195,6 +198,9 @@ func (r *topicRequest) checkNewTopic(t NewTopic) (map[string]string, error) {
 	if err := fsm.ValidateName(t.Name); err != nil {
 		return nil, reason.Invalid("name", "%s", err)
 	}
+	if err := fsm.CheckNotLetterTopic(t.Name); err != nil {
+		return nil, reason.Invalid("name", "%s", err)
+	}
 	if t.Name == "." || t.Name == ".." {
 		return nil, reason.Invalid("name", "%q is not a valid topic name, because tools that store files by topic would treat it as a directory", t.Name)
 	}
@@ -259,6 +265,9 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	if err := r.CheckNotMirrored(ctx, t); err != nil {
 		return nil, err
 	}
+	if err := fsm.CheckNotLetterTopic(t.Name); err != nil {
+		return nil, err
+	}
 	if c.Partitions < 0 || c.Partitions > fsm.MaxPartitions {
 		return nil, reason.Invalid("partitions", "got %d; must be between 0 and %d", c.Partitions, fsm.MaxPartitions)
 	}
@@ -279,7 +288,7 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	}
 	command := fsm.NewCommand(&metav1.AlterTopic{
 		Name: c.Name, Partitions: uint32(c.Partitions), SetConfig: config, UnsetConfig: c.Unset,
-		ConfigChecksum: c.BasedOn, EnableCompaction: c.EnableCompaction,
+		ConfigChecksum: c.BasedOn, EnableCompaction: c.EnableCompaction, TimeMs: r.nowMs(),
 	})
 	if c.EnableCompaction {
 		if err := r.checkEnableCompaction(t, config, c.Unset); err != nil {
@@ -289,6 +298,11 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	if r.ValidateOnly { // Otherwise, Apply checks the protection.
 		alterable := func(v *fsm.View, t *fsm.Topic) error { return v.CheckAlterable(t, command.GetAlterTopic()) }
 		if err := r.Check(ctx, t, alterable); err != nil {
+			return nil, err
+		}
+	}
+	if !c.Confirm && !r.KafkaRules {
+		if err := r.a.checkKeepsRecords(ctx, t, command.GetAlterTopic()); err != nil {
 			return nil, err
 		}
 	}
@@ -361,7 +375,7 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 // deleteCommand returns the command that moves a topic to the trash, or deletes it permanently if there is no undelete
 // window.
 func (r *topicRequest) deleteCommand(ctx context.Context, t *fsm.Topic) *metav1.DeleteTopic {
-	c := t.DeleteCommand(r.nowMs())
+	c := t.DeleteCommand(r.deletedMs())
 	if window := r.a.undeleteWindow(r.a.meta.View()); window > 0 {
 		c.ExpiresMs, c.DeletedBy = c.GetTimeMs()+window.Milliseconds(), r.a.auth.CallerName(ctx)
 	}

@@ -77,7 +77,7 @@ func (a *Topics) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
 		d.Segments += p.NumSegments()
 		bucketBytes += p.SegmentBytes()
 		retainedBytes += u.RetainedBytes
-		sum.Offsets += max(u.HighWatermark-p.LogStart, 0)
+		sum.Offsets += p.CountOffsets(p.LogStart, u.HighWatermark)
 		sum.PendingBytes += u.PendingBytes
 		sum.LocalBytes += u.LocalBytes
 		sum.MemoryBytes += u.MemoryBytes

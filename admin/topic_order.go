@@ -89,20 +89,19 @@ func (a *Topics) checkDrained(ctx context.Context, view *fsm.View, partitions []
 	}
 }
 
-// checkRedriven adds an error for each growing topic of a queue, including its dead-letter topic, if letters are waiting.
+// checkRedriven adds an error for each growing topic of a queue, including its dead-letter topics, if letters are
+// waiting.
 func (a *Topics) checkRedriven(ctx context.Context, view *fsm.View, g *fsm.ShareGroup, growing map[[16]byte]bool, errs map[string]error) {
-	letters, exists := view.Topic(groupconfig.ShareOf(view.GroupConfig(g.Name)).DeadLetterTopic)
-	if !exists {
-		return
-	}
-	topics := slices.DeleteFunc(append(view.ShareTopics(g), letters), func(t *fsm.Topic) bool { return !growing[t.UUID] || errs[t.Name] != nil })
+	letters := groupconfig.LetterTopics(view, g)
+	topics := append(view.ShareTopics(g), letters...)
+	topics = slices.DeleteFunc(topics, func(t *fsm.Topic) bool { return !growing[t.UUID] || errs[t.Name] != nil })
 	if len(topics) == 0 {
 		return
 	}
 	countCtx, cancel := context.WithTimeout(ctx, routing.QueueReportTimeout)
 	defer cancel()
 	problem := "has dead letters, which `streamhouse queue redrive` must deliver first, or give up on with --skip-undeliverable"
-	if n, known := a.queues.CountLetters(countCtx, view, g.Name, letters); !known {
+	if n, known := a.queues.CountLetters(countCtx, view, g.Name, letters...); !known {
 		problem = "the number of its dead letters is not known yet, so retry"
 	} else if n == 0 {
 		return

@@ -19,7 +19,7 @@ func TestProtectionAppliesOnANodeWhoseMetadataLags(t *testing.T) {
 	protect := func(value string) *metav1.Command {
 		return fsm.NewCommand(&metav1.AlterTopic{Name: name, SetConfig: map[string]string{fsm.ConfigDeletionProtection: value}})
 	}
-	change := []TopicChange{{Name: name, Set: map[string]string{fsm.ConfigRetentionMs: "1h"}}}
+	change := []TopicChange{{Name: name, Set: map[string]string{fsm.ConfigRetentionMs: "1h"}, Confirm: true}}
 	for operation, run := range map[string]func(*fixture) error{
 		"alter": func(f *fixture) error { return f.AlterTopics(t.Context(), change, TopicOptions{})[0].Err },
 		"validate": func(f *fixture) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -94,7 +95,7 @@ func (a *Topics) applyTrim(ctx context.Context, t trim, uploadTimeout time.Durat
 	// Propose the change even if it seems unnecessary: this node's view may still show a previous topic of the same
 	// name.
 	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.TrimPartition{
-		PartitionId: p.ID, LogStartOffset: before, TimeMs: time.Now().UnixMilli(), Requested: true,
+		PartitionId: p.ID, LogStartOffset: before, TimeMs: clustertime.Latest().UnixMilli(), Requested: true,
 	}))
 	err = a.auditTrim(ctx, err, t.ref, p.LogStart, before)
 	if err != nil {

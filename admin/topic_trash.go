@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/units"
 )
@@ -125,7 +126,7 @@ func (a *Topics) DeleteTopicPermanently(
 	if err := a.auth.CheckAudit(ctx); err != nil {
 		return nil, err
 	}
-	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(t.DeleteCommand(time.Now().UnixMilli())))
+	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(t.DeleteCommand(clustertime.Latest().UnixMilli())))
 	err = a.auth.AuditDestructive(ctx, err, topicDeletion(view, t), "delete topic %s permanently", t.Name)
 	return &streamhousev1.DeleteTopicPermanentlyResponse{Uuid: t.UUID[:]}, err
 }

@@ -41,6 +41,11 @@ func (a *Topics) UndeleteTopic(ctx context.Context, r *streamhousev1.UndeleteTop
 	if err != nil || r.GetValidateOnly() {
 		return res, err
 	}
+	if !r.GetConfirm() {
+		if err := a.checkKeepsRecords(ctx, plan.trashed, &metav1.AlterTopic{SetConfig: plan.command.GetSetConfig()}); err != nil {
+			return nil, err
+		}
+	}
 	if err := a.auth.CheckAudit(ctx); err != nil {
 		return nil, err
 	}

@@ -4,17 +4,16 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/slots"
@@ -27,7 +26,7 @@ func (a *Topics) describeRestore(ctx context.Context, plan *restorePlan) (*strea
 	defer cancel()
 	res := &streamhousev1.UndeleteTopicResponse{
 		Name: plan.restored.Name, MissingSubjects: missingSubjects(plan),
-		ExpiringOffsets: controller.ExpiredOffsets(plan.view, plan.restored, time.Now()),
+		ExpiringOffsets: controller.ExpiredOffsets(plan.view, plan.restored, clustertime.Now()),
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { res.Topic = a.describeTrashed(ctx, []*fsm.Topic{plan.trashed})[0] })
@@ -102,15 +101,9 @@ func (a *Topics) describeSuccessor(ctx context.Context, plan *restorePlan) *stre
 	out := &streamhousev1.ReplacedTopic{
 		Uuid: t.UUID[:], Partitions: int32(t.NumPartitions()), ExpiresMs: plan.command.GetReplace().GetExpiresMs(),
 	}
-	usage := a.locator.QueryUsage(ctx, a.locator.UsageQueriesFor(t.PartitionIDs))
-	ends, responses, offsets := usage.ByPartition(), usage.Responses(), int64(0)
-	for p := range locate.PartitionsOf(plan.view, t.PartitionIDs) {
-		if r := responses[p.ID]; r == nil || !r.Reported {
-			return out
-		}
-		offsets += max(ends[p.ID].HighWatermark, p.NextBase()) - p.LogStart
+	if offsets, known := a.countOffsets(ctx, plan.view, t); known {
+		out.Offsets = &offsets
 	}
-	out.Offsets = &offsets
 	return out
 }
 

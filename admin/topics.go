@@ -104,7 +104,7 @@ func (a *Topics) tryBarrier(ctx context.Context, timeout time.Duration) error {
 func (a *Topics) AlterTopic(ctx context.Context, r *streamhousev1.AlterTopicRequest) (*streamhousev1.AlterTopicResponse, error) {
 	t, err := a.AlterOneTopic(ctx, TopicChange{
 		Name: r.GetName(), Partitions: r.GetPartitions(), Set: r.GetSetConfig(), Unset: r.GetUnsetConfig(),
-		EnableCompaction: r.GetEnableCompaction(),
+		EnableCompaction: r.GetEnableCompaction(), Confirm: r.GetConfirm(),
 	})
 	if err != nil {
 		return nil, err

@@ -101,6 +101,20 @@ func (m Admin) SetMode(ctx context.Context, mode access.Mode) error {
 	})
 }
 
+// SetInitialMode sets the mode that the node's settings name, unless the cluster has left the mode off. As in a new
+// cluster, there need not be an administrator, because the admin socket can create one.
+func (m Admin) SetInitialMode(ctx context.Context, mode access.Mode) error {
+	return m.change(WithCall(ctx, SocketCaller(), "initial-security"), func(s *access.State, c *metav1.ChangeAccess) error {
+		if s.Mode() == access.Off {
+			c.Mode = string(mode)
+		}
+		return nil
+	})
+}
+
+var errUnenforcedACLs = reason.Sentinel(reason.WrongNodeState,
+	"the security mode is off, so ACLs would have no effect; first run \"streamhouse cluster security observe\"")
+
 // ChangeACLs atomically removes and adds ACLs. It returns how many of the ACLs in remove existed. It rejects a new
 // topic ACL that no topic can match, because a mistyped deny ACL would protect nothing. It also rejects a removal that
 // a mirror would undo.
@@ -131,6 +145,9 @@ func (m Admin) CheckACLName(a access.ACL) error {
 
 func (m Admin) changeACLs(ctx context.Context, remove, add []access.ACL, checkAdded func(access.ACL) error) (removed int, err error) {
 	err = m.change(ctx, func(s *access.State, c *metav1.ChangeAccess) (err error) {
+		if len(add) > 0 && m.a.cfg.OnNetwork && s.Mode() == access.Off {
+			return errUnenforcedACLs
+		}
 		all := slices.Concat(remove, add)
 		for i := range all {
 			if all[i], err = all[i].Normalize(); err == nil && i >= len(remove) {

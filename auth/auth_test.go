@@ -110,6 +110,21 @@ func TestNonEnforcingModes(t *testing.T) {
 	})
 }
 
+func TestNodeOnTheNetworkRejectsACLsThatWouldHaveNoEffect(t *testing.T) {
+	f := newFixture(t)
+	f.cfg.OnNetwork = true
+	existing := f.state().ACLs()
+	deny := []access.ACL{{User: "bob", Type: access.Topics, Name: "t", Operation: access.All, Deny: true}}
+	require.NoError(t, f.Admin().SetMode(f.root(), access.Off))
+	_, err := f.Admin().ChangeACLs(f.root(), nil, deny)
+	require.ErrorContains(t, err, "cluster security observe")
+	removed, err := f.Admin().ChangeACLs(f.root(), existing, nil)
+	require.NoError(t, err)
+	require.Equal(t, 1, removed)
+	require.NoError(t, f.Admin().SetMode(f.root(), access.Observe))
+	f.addACLs(deny...)
+}
+
 func TestLaggingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

@@ -48,7 +48,9 @@ type Config struct {
 	Metadata Metadata
 	// RequireCredentials rejects callers without valid credentials even if the cluster does not enforce ACLs.
 	RequireCredentials bool
-	OIDC               OIDC
+	// OnNetwork rejects new ACLs while the mode is off, because an operator would believe that they protect the node.
+	OnNetwork bool
+	OIDC      OIDC
 	// Audit receives the audit log. It must neither sample lines nor block indefinitely.
 	Audit *slog.Logger
 	// AuditChanges replaces Audit for the lines about changes, which must not be dropped. It may be nil.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/clients"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -104,7 +105,7 @@ func (c *Caller) principal(s *access.State) (Principal, error) {
 		if p.User = user; err != nil {
 			return p, err
 		}
-		if !expires.IsZero() && !time.Now().Before(expires) {
+		if !expires.IsZero() && !clustertime.Now().Before(expires) {
 			return p, unauthenticated("the token expired at %s", expires.UTC().Format(time.RFC3339))
 		}
 	case c.forwardedUser != "":
@@ -124,6 +125,8 @@ func (c *Caller) principal(s *access.State) (Principal, error) {
 		return p, unauthenticated("user %s is disabled", p.User)
 	case c.login != nil && (u.CreatedMs != c.login.CreatedMs || len(u.Scram) == 0):
 		return p, unauthenticated("user %s or its password was deleted", p.User)
+	case u.Name == "" && s.Banned(p.User):
+		return p, unauthenticated("user %s was deleted; create it again to accept its credentials", p.User)
 	default:
 		return Principal{p.User, u.Admin}, nil
 	}

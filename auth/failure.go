@@ -54,6 +54,8 @@ func FailureOf(ctx context.Context, err error, topic, group string) Failure {
 		f.Kind = Routine
 	case reason.FencedMemberEpoch: // A commit has crossed the heartbeat that raised the epoch, and the client repeats it.
 		f.Kind = Routine
+	case reason.ConfirmationRequired: // This is how the command and the console preview a change.
+		f.Kind = Routine
 	case reason.Canceled:
 		if f.Kind = Routine; e.Outage {
 			f.Kind = Outage

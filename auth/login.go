@@ -12,6 +12,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -220,7 +221,7 @@ func (l *Login) checkBearer(ctx context.Context, message string) error {
 func (a *Authorizer) Lifetime(c Caller) time.Duration {
 	if c.token != nil {
 		if _, expires, _ := c.token.owner(a.state()); !expires.IsZero() {
-			return max(time.Until(expires), time.Millisecond)
+			return max(expires.Sub(clustertime.Now()), time.Millisecond)
 		}
 	}
 	return 0

@@ -14,6 +14,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // tokenPrefix lets log filters and secret scanners recognize a token. The full format is sht_ID_SECRET.
@@ -63,7 +64,7 @@ func (t *hashedToken) owner(s *access.State) (user string, expires time.Time, er
 // storedToken returns a token in the form that the metadata stores.
 func storedToken(token, user, label string) *metav1.Token {
 	h := hashToken(token)
-	return &metav1.Token{Id: h.id, User: user, Sha256: h.sum[:], Label: label, CreatedMs: time.Now().UnixMilli()}
+	return &metav1.Token{Id: h.id, User: user, Sha256: h.sum[:], Label: label, CreatedMs: clustertime.Now().UnixMilli()}
 }
 
 func randomBytes(bytes int) []byte {

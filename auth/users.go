@@ -4,11 +4,15 @@ import (
 	"context"
 	"encoding/hex"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 
+	"google.golang.org/protobuf/proto"
+
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/auth/handover"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -17,6 +21,8 @@ import (
 const (
 	minPasswordBytes, maxPasswordBytes = 8, 1024
 	maxTokenLifetime                   = 100 * 365 * 24 * time.Hour
+	// maxRemovedNameBytes limits the resource names of the ACLs that one command removes with a user.
+	maxRemovedNameBytes = 1 << 20
 )
 
 func newUser(name string, admin bool) []*metav1.PutUser {
@@ -52,15 +58,50 @@ func (m Admin) AlterUser(ctx context.Context, name string, admin, disabled *bool
 	})
 }
 
-// DeleteUser deletes a user with its credentials and quotas.
+// DeleteUser deletes a user with its credentials, quotas and allow ACLs, and bans its name until it is created again.
+// Deny ACLs stay, and so do those that a mirror would restore.
+//
+// If the ACLs exceed one command, the user goes with the last of them, so that a failed request can be repeated.
 func (m Admin) DeleteUser(ctx context.Context, name string) error {
-	return m.change(ctx, func(s *access.State, c *metav1.ChangeAccess) error {
-		if _, exists := s.User(name); !exists {
-			return access.UserNotFound(name)
+	for done := false; !done; {
+		err := m.change(ctx, func(s *access.State, c *metav1.ChangeAccess) error {
+			view := m.a.cfg.Metadata.View()
+			deletion, err := planDeletion(s, view.FeatureLevel(), name)
+			if err != nil {
+				return err
+			}
+			grants := slices.DeleteFunc(slices.Clone(s.ACLs()), func(a access.ACL) bool { return a.User != name || a.Deny })
+			grants = handover.Removable(view, grants)
+			n := 0
+			for size := 0; n < min(len(grants), maxChanges) && size < maxRemovedNameBytes; n++ {
+				size += len(grants[n].Name)
+			}
+			if done = n == len(grants); done {
+				proto.Merge(c, deletion)
+			}
+			c.RemoveAcls = access.ACLsToProto(grants[:n])
+			return nil
+		})
+		if err != nil {
+			return err
 		}
-		c.DeleteUsers = []string{name}
-		return nil
-	})
+	}
+	return nil
+}
+
+// planDeletion returns the change that deletes a user, or the reason why the cluster would reject it.
+func planDeletion(s *access.State, level uint32, name string) (*metav1.ChangeAccess, error) {
+	c := &metav1.ChangeAccess{DeleteUsers: []string{name}}
+	switch u, exists := s.User(name); {
+	case !exists:
+		return nil, access.UserNotFound(name)
+	case level >= fsm.FeatureLevelSafeDefaults:
+		c.BanUsers = c.DeleteUsers
+	case u.Disabled: // An older node would ignore the ban, and accept the user's certificate again.
+		return nil, fsm.LevelTooLow("the deletion of a disabled user", fsm.FeatureLevelSafeDefaults, level)
+	}
+	_, err := s.Apply(c)
+	return c, err
 }
 
 // NewPassword returns a random password that never needs quoting or escaping.

@@ -47,7 +47,8 @@ func errorTypes(why reason.Reason) (producer, consumer string) {
 	case reason.InvalidField, reason.CorruptBatch, reason.InvalidRecord, reason.InvalidSchema, reason.IncompatibleSchema,
 		reason.SchemaChangeNotPermitted, reason.InvalidTransactionState, reason.TopicMirrored, reason.WrongGroupType, reason.QueueFull,
 		reason.TopicExists, reason.UserExists, reason.MirrorExists, reason.QueueExists, reason.NodeIDInUse, reason.NoAdministrator,
-		reason.CannotPlaceReplicas, reason.CannotMove, reason.WrongNodeState, reason.WrongMirrorState, reason.TopicProtected:
+		reason.CannotPlaceReplicas, reason.CannotMove, reason.WrongNodeState, reason.WrongMirrorState, reason.TopicProtected,
+		reason.ConfirmationRequired:
 		return typeInvalid, typeInvalid
 	case reason.Unauthenticated, reason.PermissionDenied:
 		return typeDenied, typeDenied

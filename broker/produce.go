@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/clients"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -149,6 +150,9 @@ func (b *Broker) planWith(ctx context.Context, w *Write, validator **registry.Va
 	if err := b.auth.Authorize(ctx, access.Write, access.Topic(w.Topic)); err != nil {
 		return nil, err
 	}
+	if err := fsm.CheckNotLetterTopic(w.Topic); err != nil {
+		return nil, err
+	}
 	planned := &plannedWrite{durable: w.Durable, rules: w.Rules, batchEpoch: batchLeaderEpoch(b.meta.View()), validator: *validator}
 	planned.client = auth.ClientRow(ctx)
 	var err error
@@ -185,7 +189,7 @@ func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Writ
 	}
 	for _, batch := range batches {
 		if w.Rules != shard.NativeRules {
-			if err := b.planKafkaBatch(ctx, planned, ref, batch, time.Now().UnixMilli()); err != nil {
+			if err := b.planKafkaBatch(ctx, planned, ref, batch, clustertime.Now().UnixMilli()); err != nil {
 				return err
 			}
 			continue
@@ -203,7 +207,7 @@ func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Writ
 				return err
 			}
 		}
-		if err := planned.add(ref, batch, stats, time.Now().UnixMilli()); err != nil {
+		if err := planned.add(ref, batch, stats, clustertime.Now().UnixMilli()); err != nil {
 			return err
 		}
 	}
@@ -264,11 +268,17 @@ func groupByPartition(records []record.Record, assigned []int32) (numbers []int3
 	if len(assigned) > 0 && slices.Min(assigned) == slices.Max(assigned) {
 		return assigned[:1], map[int32][]record.Record{assigned[0]: records}
 	}
-	byNumber = make(map[int32][]record.Record)
-	for i, number := range assigned {
-		if _, ok := byNumber[number]; !ok {
+	counts := make(map[int32]int) // Growing slices would allocate several times the size of the records.
+	for _, number := range assigned {
+		if counts[number]++; counts[number] == 1 {
 			numbers = append(numbers, number)
 		}
+	}
+	byNumber = make(map[int32][]record.Record, len(numbers))
+	for _, number := range numbers {
+		byNumber[number] = make([]record.Record, 0, counts[number])
+	}
+	for i, number := range assigned {
 		byNumber[number] = append(byNumber[number], records[i])
 	}
 	return numbers, byNumber
@@ -326,7 +336,7 @@ func (b *Broker) buildBatch(ctx context.Context, planned *plannedWrite, ref loca
 			return err
 		}
 	}
-	return planned.add(ref, batch, stats, time.Now().UnixMilli())
+	return planned.add(ref, batch, stats, clustertime.Now().UnixMilli())
 }
 
 // checkRecord validates a record for a topic with the given size limit and policy, and returns its size.

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -23,12 +23,28 @@ const TrustedOverheadBytes = 8 << 10
 // WriteTrusted stores records of the node itself as one batch, with the current time. It applies the topic's rules for
 // sizes and keys, but checks no permission, quota or schema.
 func (b *Broker) WriteTrusted(ctx context.Context, ref locate.PartitionRef, records []record.Record) error {
-	nowMs := time.Now().UnixMilli()
+	return b.writeTrusted(ctx, ref, records, false)
+}
+
+// RewriteTrusted is like WriteTrusted for records that the caller is about to delete at their old offsets. It keeps
+// their timestamps, and waits for their upload.
+func (b *Broker) RewriteTrusted(ctx context.Context, ref locate.PartitionRef, records []record.Record) error {
+	return b.writeTrusted(ctx, ref, records, true)
+}
+
+func (b *Broker) writeTrusted(ctx context.Context, ref locate.PartitionRef, records []record.Record, again bool) error {
+	nowMs := clustertime.Now().UnixMilli()
 	limit, compacted := b.maxRecordBytes(ref.Topic)+TrustedOverheadBytes, ref.Topic.EffectiveConfig().Compacted
-	stats := record.Stats{Records: int32(len(records)), OldestMs: nowMs, NewestMs: nowMs}
+	if again { // The limit may have been lowered since.
+		limit = math.MaxInt32
+	}
+	stats := record.Stats{Records: int32(len(records)), OldestMs: math.MaxInt64}
 	bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1})
 	for _, r := range records {
-		r.TimestampMs = nowMs
+		if !again {
+			r.TimestampMs = nowMs
+		}
+		stats.OldestMs, stats.NewestMs = min(stats.OldestMs, r.TimestampMs), max(stats.NewestMs, r.TimestampMs)
 		bytes, err := b.checkRecord(&r, ref.Topic, limit, compacted)
 		if err != nil {
 			return err
@@ -40,7 +56,7 @@ func (b *Broker) WriteTrusted(ctx context.Context, ref locate.PartitionRef, reco
 	if err != nil {
 		return fmt.Errorf("build a batch: %w", err)
 	}
-	planned := &plannedWrite{batchEpoch: batchLeaderEpoch(b.meta.View())}
+	planned := &plannedWrite{durable: again, batchEpoch: batchLeaderEpoch(b.meta.View())}
 	if err := planned.add(ref, batch, stats, nowMs); err != nil {
 		return err
 	}
@@ -57,7 +73,7 @@ func (b *Broker) WriteRedriven(ctx context.Context, ref locate.PartitionRef, que
 	if err := b.auth.Authorize(ctx, access.Write, access.Topic(ref.Topic.Name)); err != nil {
 		return err
 	}
-	nowMs, config := time.Now().UnixMilli(), ref.Topic.EffectiveConfig()
+	nowMs, config := clustertime.Now().UnixMilli(), ref.Topic.EffectiveConfig()
 	planned := &plannedWrite{durable: true, batchEpoch: batchLeaderEpoch(b.meta.View()), client: auth.ClientRow(ctx)}
 	inspector := b.beginValidation(ctx, planned, ref.Topic)
 	stats := record.Stats{Records: int32(len(records)), OldestMs: math.MaxInt64}

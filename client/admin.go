@@ -103,6 +103,9 @@ type TopicChange struct {
 	// EnableCompaction starts the compaction of a topic that already had the compact policy before the cluster was
 	// upgraded to a version that compacts. Compaction then deletes the older values of each key.
 	EnableCompaction bool
+	// Confirm accepts that the change can delete records, as a lower retention or the start of compaction does. Without
+	// it, such a change of a topic that has records fails with [ErrConfirmationRequired], which describes the effect.
+	Confirm bool
 }
 
 func topicFrom(t *streamhousev1.Topic) Topic {
@@ -183,6 +186,7 @@ func (a *Admin) listTopics(ctx context.Context, req *streamhousev1.ListTopicsReq
 func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange) (Topic, error) {
 	res, err := request(ctx, a.c, idempotent, api.AlterTopic, &streamhousev1.AlterTopicRequest{
 		Name: name, SetConfig: change.Set, UnsetConfig: change.Unset, Partitions: change.Partitions, EnableCompaction: change.EnableCompaction,
+		Confirm: change.Confirm,
 	})
 	if err == nil && change.EnableCompaction && !res.GetCompactionEnabled() {
 		return Topic{}, &Error{
@@ -232,6 +236,28 @@ func (a *Admin) ListOffsets(ctx context.Context, topic string, at Position, part
 	out := make(map[int32]int64, len(offsets))
 	for _, o := range offsets {
 		out[o.GetPartition()] = o.GetOffset()
+	}
+	return out, nil
+}
+
+// OffsetGap is a range of offsets that a recovery or a forced promotion has skipped. It has no records.
+type OffsetGap struct {
+	// Start is the first offset of the gap, and End is the offset after it.
+	Start, End int64
+}
+
+// OffsetGaps returns the offset gaps of the given partitions of a topic, or of all partitions if none are given. Those
+// of one partition are in ascending order. Subtract them from a difference of offsets to estimate a number of records.
+func (a *Admin) OffsetGaps(ctx context.Context, topic string, partitions ...int32) (map[int32][]OffsetGap, error) {
+	offsets, err := a.c.findOffsets(ctx, topic, LogStart, partitions...)
+	if err != nil {
+		return nil, fmt.Errorf("list offset gaps of %s: %w", topic, err)
+	}
+	out := make(map[int32][]OffsetGap)
+	for _, o := range offsets {
+		for _, g := range o.GetGaps() {
+			out[o.GetPartition()] = append(out[o.GetPartition()], OffsetGap{g.GetStartOffset(), g.GetEndOffset()})
+		}
 	}
 	return out, nil
 }

@@ -269,6 +269,8 @@ type Standing struct {
 	// MissingVoters lists the nodes that are voters in the responding node's log of the metadata group, but are down or
 	// have lost their data. It is set only while no metadata leader is known.
 	MissingVoters []string
+	// UnenforcedACLs is the number of ACLs that have no effect, because the security mode is off.
+	UnenforcedACLs int
 }
 
 // Founding describes a node that is waiting to bootstrap or join a cluster.
@@ -318,6 +320,7 @@ func standingOf(res *streamhousev1.GetClusterStatusResponse) Standing {
 	s := Standing{
 		FeatureLevel: res.GetFeatureLevel(), JoiningNodes: res.GetJoiningNodes(), WantedShards: int(res.GetWantedShards()),
 		MetadataVoters: int(res.GetMetadataVoters()), Outdated: res.GetOutdated(), MissingVoters: res.GetMissingVoters(),
+		UnenforcedACLs: int(res.GetUnenforcedAcls()),
 	}
 	if f := res.GetFounding(); f != nil {
 		s.Founding = &Founding{NodesSeen: int(f.GetNodesSeen()), NodesExpected: int(f.GetNodesExpected()), WaitsFor: f.GetWaitsFor()}

@@ -17,6 +17,7 @@ const (
 	MirrorExcludeTopics     MirrorField = "exclude_topics"
 	MirrorGroups            MirrorField = "groups"
 	MirrorExcludeGroups     MirrorField = "exclude_groups"
+	MirrorAllowTakeover     MirrorField = "allow_takeover"
 	MirrorACLs              MirrorField = "acls"
 	MirrorClusterACLs       MirrorField = "cluster_acls"
 	MirrorMapCommonNames    MirrorField = "map_common_names"

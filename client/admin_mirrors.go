@@ -37,7 +37,8 @@ type MirrorSpec struct {
 	Secret string
 	// Topics holds at least one pattern. Matching topics that the source creates later are copied too.
 	Topics []string
-	// Groups holds the patterns of the consumer groups whose offsets are copied.
+	// Groups holds the patterns of the consumer groups whose offsets are copied. By default, those are the groups that
+	// have offsets in a selected topic. To copy none, put ".*" into ExcludeGroups.
 	Groups []string
 	// ACLs copies the ACLs on topics, consumer groups and transactional IDs.
 	ACLs bool
@@ -53,6 +54,9 @@ type MirrorSpec struct {
 	MaxBytesPerSecond int64
 	// ExcludeTopics and ExcludeGroups hold the patterns of names that are not copied although they are selected.
 	ExcludeTopics, ExcludeGroups []string
+	// AllowTakeover holds the patterns of the consumer groups that a mirror with Keep may take over before their topics
+	// are promoted.
+	AllowTakeover []string
 	// MapCommonNames copies the ACLs of a certificate's subject, such as User:CN=shop,O=Example, to the user with its common
 	// name, unless another principal would become the same user. It requires ACLs.
 	MapCommonNames bool
@@ -170,6 +174,7 @@ func (s *MirrorSpec) proto() *streamhousev1.MirrorSpec {
 		Source: s.Source, Secret: s.Secret, Topics: s.Topics, Groups: s.Groups, Acls: s.ACLs, ClusterAcls: s.ClusterACLs, Registry: s.Registry,
 		Keep: s.Keep, IntervalMs: nonzeroMilliseconds(s.Interval), MaxBytesPerSecond: s.MaxBytesPerSecond,
 		ExcludeTopics: s.ExcludeTopics, ExcludeGroups: s.ExcludeGroups, MapCommonNames: s.MapCommonNames, Principals: s.Principals,
+		AllowTakeover: s.AllowTakeover,
 	}
 }
 
@@ -186,6 +191,7 @@ func mirrorSpecFrom(s *streamhousev1.MirrorSpec) MirrorSpec {
 		Source: s.GetSource(), Secret: s.GetSecret(), Topics: s.GetTopics(), Groups: s.GetGroups(), ACLs: s.GetAcls(), ClusterACLs: s.GetClusterAcls(),
 		Registry: s.GetRegistry(), Keep: s.GetKeep(), Interval: time.Duration(s.GetIntervalMs()) * time.Millisecond, MaxBytesPerSecond: s.GetMaxBytesPerSecond(),
 		ExcludeTopics: s.GetExcludeTopics(), ExcludeGroups: s.GetExcludeGroups(), MapCommonNames: s.GetMapCommonNames(), Principals: s.GetPrincipals(),
+		AllowTakeover: s.GetAllowTakeover(),
 	}
 }
 

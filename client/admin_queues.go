@@ -61,7 +61,8 @@ type QueueSummary struct {
 	OldestDueAge time.Duration
 	// UnavailablePartitions counts the partitions whose leaders did not respond.
 	UnavailablePartitions int
-	// DeadLetterTopic is empty if the queue drops the records that fail permanently.
+	// DeadLetterTopic is empty if the queue drops the records that fail permanently. Unless the queue names a topic, it is
+	// one of the automatic topics __dead.TOPIC, which exist from their first letters on.
 	DeadLetterTopic string
 	// Dropped is the sum over the partitions.
 	Dropped QueueDrops
@@ -388,17 +389,16 @@ func (a *Admin) ListUnsettled(ctx context.Context, name string, filter Unsettled
 type RedriveResult struct {
 	// Requeued counts the letters whose jobs will be delivered again.
 	Requeued int64
-	// Skipped counts the letters of other queues, the records that are not letters, what SkipUndeliverable has given up
-	// on, and the waiting letters that do not count as deleted.
+	// Skipped counts the duplicate letters, and those that SkipUndeliverable has given up on.
 	Skipped int64
 	// Deleted counts the letters whose jobs were not delivered, because the originals are gone and no copy could take
 	// their place.
 	Deleted int64
 	// Copied is how many of the requeued jobs were written to their topics again, from the copies in their letters.
 	Copied int64
-	// Waiting is how many of the skipped and deleted letters remain for a later redrive.
+	// Waiting is always zero, because a letter that must keep waiting fails the redrive.
 	Waiting int64
-	// WaitingCause says why the first of those letters waits.
+	// WaitingCause is always empty. The error of the redrive has the cause.
 	WaitingCause string
 }
 
@@ -406,6 +406,7 @@ type RedriveResult struct {
 // a due time or the order of a key requires it, it writes a copy to the topic, where other queues skip it but consumer groups
 // see it. It covers the letters that exist when it starts and that no earlier redrive has covered.
 //
+// It fails if a letter must keep waiting, for example because its topic is in the trash.
 // After an error, such as [ErrQueueFull], the result has the progress so far, and another call continues from there.
 func (a *Admin) RedriveQueue(ctx context.Context, name string) (RedriveResult, error) {
 	return a.RedriveQueueWith(ctx, name, RedriveOptions{})
@@ -416,11 +417,10 @@ type RedriveOptions struct {
 	// SkipUndeliverable gives up on the letters whose jobs cannot be delivered now, which otherwise keep waiting.
 	// They stay in the dead-letter topic, but no later redrive covers them.
 	SkipUndeliverable bool
-	// Strict makes the redrive fail with the cause if a letter must keep waiting. The letters of a deleted topic then wait
-	// too if they have copies, instead of counting as deleted.
+	// Strict has no effect, because every redrive fails if a letter must keep waiting.
 	Strict bool
-	// AllowIncomplete delivers the copy in a letter that lacks the headers and the timestamp of its job, if the
-	// original is gone. Apache Kafka and release 0.4.0 write such letters.
+	// AllowIncomplete delivers a job although its due time is malformed, or although only a copy without its headers and
+	// its timestamp is left. Apache Kafka and release 0.4.0 write such copies.
 	AllowIncomplete bool
 }
 
@@ -429,13 +429,13 @@ func (a *Admin) RedriveQueueWith(ctx context.Context, name string, opts RedriveO
 	var out RedriveResult
 	for token := ""; ; {
 		res, err := queueRequest(ctx, a, nonIdempotent, api.RedriveQueue, &streamhousev1.RedriveQueueRequest{
-			Name: name, PageToken: token, SkipUndeliverable: opts.SkipUndeliverable, Strict: opts.Strict, AllowIncomplete: opts.AllowIncomplete,
+			Name: name, PageToken: token, SkipUndeliverable: opts.SkipUndeliverable, AllowIncomplete: opts.AllowIncomplete,
+			Strict: true, // A node of release 0.6.0 would otherwise give up on letters.
 		})
 		out.Requeued += res.GetRequeued()
 		out.Skipped += res.GetSkipped()
 		out.Deleted += res.GetDeleted()
 		out.Copied += res.GetCopied()
-		out.Waiting, out.WaitingCause = res.GetWaiting(), res.GetWaitingCause()
 		if token = res.GetNextPageToken(); token == "" {
 			return out, err
 		}

@@ -86,8 +86,8 @@ func (a *Admin) AlterUser(ctx context.Context, name string, change UserChange) e
 	return err
 }
 
-// DeleteUser deletes a user with its password, tokens and quotas. The user's ACLs remain, and still apply to a client
-// whose certificate has the user's name.
+// DeleteUser deletes a user with its password, tokens, quotas and allow ACLs. The cluster rejects certificates and JWTs
+// with the user's name until the user is created again. Deny ACLs remain, and so do the ACLs that a mirror copies.
 func (a *Admin) DeleteUser(ctx context.Context, name string) error {
 	_, err := request(ctx, a.c, nonIdempotent, api.DeleteUser, &streamhousev1.DeleteUserRequest{Name: name})
 	return err

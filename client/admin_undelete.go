@@ -63,6 +63,8 @@ type UndeleteOptions struct {
 	Replace bool
 	// Config holds settings to change in the same step, such as a retention.ms that keeps the restored records.
 	Config map[string]string
+	// Confirm accepts that Config can delete records; see [TopicChange].Confirm.
+	Confirm bool
 	// DryRun returns the result or the error, but changes nothing.
 	DryRun bool
 }
@@ -165,6 +167,7 @@ func (a *Admin) UndeleteTopic(ctx context.Context, name string, options Undelete
 	}
 	res, err := request(ctx, a.c, policy, api.UndeleteTopic, &streamhousev1.UndeleteTopicRequest{
 		Name: name, Id: options.ID, NewName: options.NewName, Replace: options.Replace, SetConfig: options.Config, ValidateOnly: options.DryRun,
+		Confirm: options.Confirm,
 	})
 	if err != nil {
 		return RestoredTopic{}, explainUnimplemented(err, noTrash)

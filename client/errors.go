@@ -36,6 +36,8 @@ const (
 	// ErrTopicProtected means that the topic has the config deletion.protection.enable, and that the request could
 	// delete the topic or its records.
 	ErrTopicProtected Reason = "TOPIC_PROTECTED"
+	// ErrConfirmationRequired means that the change of a topic can delete records; see [TopicChange].Confirm.
+	ErrConfirmationRequired Reason = "CONFIRMATION_REQUIRED"
 	// ErrNodeNotFound means that the cluster has no node with this ID.
 	ErrNodeNotFound Reason = "NODE_NOT_FOUND"
 	// ErrWrongCluster means that an address leads to a node of another cluster. See [Config].ClusterID.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -118,11 +119,22 @@ func (c *Client) resolveRelative(ctx context.Context, topic string, at Position,
 	for _, end := range ends {
 		offset := at.value
 		if at.kind == positionLast {
-			offset = end.GetOffset() - at.value
+			offset = countBack(end, at.value)
 		}
 		end.Offset = min(max(offset, starts[end.GetPartition()]), end.GetOffset())
 	}
 	return ends, nil
+}
+
+// countBack returns the offset that is n offsets before end, not counting those in offset gaps.
+func countBack(end *streamhousev1.ListedOffset, n int64) int64 {
+	offset := end.GetOffset() - n
+	for _, g := range slices.Backward(end.GetGaps()) {
+		if to := min(g.GetEndOffset(), end.GetOffset()); offset < to && g.GetStartOffset() < to {
+			offset = max(offset, -1) - (to - g.GetStartOffset())
+		}
+	}
+	return offset
 }
 
 var positionWords = map[string]Position{

@@ -55,7 +55,7 @@ func testWorker(t *testing.T, cfg client.Config, test func(*testing.T, *workerFi
 		f.admin = client.NewAdmin(f.Client)
 		_, err := f.admin.CreateTopic(t.Context(), "t", 2, nil)
 		require.NoError(t, err)
-		require.NoError(t, f.admin.CreateQueue(t.Context(), "q", []string{"t"}, nil))
+		require.NoError(t, f.admin.CreateQueue(t.Context(), "q", []string{"t"}, map[string]string{"share.retry.backoff.ms": "0"}))
 		test(t, f)
 	})
 }

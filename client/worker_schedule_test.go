@@ -15,19 +15,18 @@ func TestFakeQueueReadsDueTimesLikeACluster(t *testing.T) {
 		dueAt := func(value string) client.Header {
 			return client.Header{Key: client.DeliverAtHeader, Value: []byte(value)}
 		}
-		f.set("share.delay.enable", "true")
 		f.add(0, 1, dueAt(time.Now().Add(time.Hour).Format(time.RFC3339)))
 		f.add(0, 1, dueAt("soon"))
 		f.start(client.WorkerConfig{}, workFor(0))
-		require.Equal(t, accepted(1), f.after(time.Second), "without a dead-letter topic, the job runs")
-
-		_, err := f.admin.CreateTopic(t.Context(), "dead", 1, map[string]string{"errors.deadletterqueue.group.enable": "true"})
-		require.NoError(t, err)
-		f.set("errors.deadletterqueue.topic.name", "dead")
-		f.add(0, 1, dueAt("soon"))
-		require.Equal(t, accepted(1), f.after(time.Second))
+		require.Empty(t, f.after(time.Second))
 		require.Equal(t, client.QueueCounts{Delayed: 1}, f.counts())
 		f.cluster.AdvanceQueues(time.Hour)
+		require.Equal(t, accepted(1), f.after(time.Second))
+
+		_, err := f.admin.RedriveQueue(t.Context(), "q")
+		require.ErrorContains(t, err, "malformed")
+		_, err = f.admin.RedriveQueueWith(t.Context(), "q", client.RedriveOptions{AllowIncomplete: true})
+		require.NoError(t, err)
 		require.Equal(t, accepted(2), f.after(time.Second))
 	})
 }

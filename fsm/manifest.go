@@ -135,6 +135,9 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 	if start < 0 {
 		return invalid("log_start_offset", "got %d; must not be negative", start)
 	}
+	if c.GetRequested() && !m.Protected(m.TopicOf(known)) {
+		m.noteTrim(known, start)
+	}
 	if start <= known.LogStart {
 		return nil
 	}

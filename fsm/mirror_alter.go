@@ -8,6 +8,10 @@ import (
 
 // checkMirrorChangeLevel rejects the parts of a change that an older node would ignore or fail to apply. c may be nil.
 func (v *View) checkMirrorChangeLevel(c *metav1.ChangeMirror) *Rejection {
+	allowed := len(c.GetCreate().GetSpec().GetAllowTakeover()) + len(c.GetAlter().GetSpec().GetAllowTakeover())
+	if allowed > 0 && v.featureLevel < FeatureLevelSafeDefaults {
+		return LevelTooLow("a mirror with allow_takeover", FeatureLevelSafeDefaults, v.featureLevel)
+	}
 	var what string
 	switch spec := c.GetCreate().GetSpec(); {
 	case v.featureLevel >= FeatureLevelMirrorChanges:
@@ -43,13 +47,18 @@ func (m *mutation) alterMirror(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 		switch {
 		case t.Promoting():
 			return wrongMirrorState("topic %s is being promoted; wait for the promotion, or cancel it with a pause", t.Name)
-		case !t.Mirrored(), next.Topics.Match(t.Name):
+		case !t.Mirrored(), m.selects(next, t.Name):
 		case deleted[string(t.UUID[:])]:
 			m.removeTopic(t, c.GetTimeMs())
 		default:
 			return wrongMirrorState("topic %s would no longer be selected; promote it first, or have its copy deleted", t.Name)
 		}
 	}
-	m.editMirror(mr.Name, func(mr *Mirror) { mr.Spec, mr.Topics, mr.Groups = spec, next.Topics, next.Groups })
+	m.editMirror(mr.Name, func(mr *Mirror) { mr.AdoptSpec(next) })
 	return nil
+}
+
+// AdoptSpec gives a mirror, which must not be in a View yet, the spec and the filters of another one.
+func (mr *Mirror) AdoptSpec(from *Mirror) {
+	mr.Spec, mr.Topics, mr.Groups, mr.AllowTakeover = from.Spec, from.Topics, from.Groups, from.AllowTakeover
 }

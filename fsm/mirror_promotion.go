@@ -63,7 +63,7 @@ func (t *Topic) abandonPromotion(nowMs int64, message string) {
 }
 
 // promote makes topics writable, and records where their copies ended. A shard's leader accepts writes once its log has
-// advanced to those offsets.
+// advanced to those offsets, or past the offset gaps that follow them.
 func (m *mutation) promote(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 	promote := c.GetPromote()
 	r := m.editMirroredTopics(c, func(t *Topic) *Rejection {
@@ -76,7 +76,10 @@ func (m *mutation) promote(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 			known, _ := m.Partition(id)
 			p := *known
 			p.promotedEnd = p.NextBase()
-			m.partitions = m.partitions.Set(id, &p)
+			if gap := promote.GetOffsetGap(); gap > 0 && m.featureLevel >= FeatureLevelSafeDefaults && !t.isStreamsChangelog(true) {
+				p.leaveGap(max(p.NextBase(), promote.GetSourceEnds()[id]) + gap)
+			}
+			m.setResized(&p) // The shard's leader finds the gap through the journal.
 		}
 		return nil
 	})

@@ -57,6 +57,14 @@ func (v *View) MirrorTopics(mirror string) iter.Seq[*Topic] {
 	}
 }
 
+// selects is NameFilter.MatchTopic for Apply, whose result for an earlier command must not change.
+func (v *View) selects(mr *Mirror, topic string) bool {
+	if v.featureLevel < FeatureLevelSafeDefaults {
+		return mr.Topics.Match(topic)
+	}
+	return mr.Topics.MatchTopic(topic)
+}
+
 // MirroredTopic returns the topic of a partition if it is mirrored. It costs nothing in a cluster without mirrors.
 func (v *View) MirroredTopic(partitionID uint64) (*Topic, bool) {
 	if len(v.mirrors) == 0 {
@@ -182,7 +190,7 @@ func (m *mutation) addMirroredTopic(mr *Mirror, c *metav1.ChangeMirror) *Rejecti
 	if r := mr.checkActive(); r != nil {
 		return r
 	}
-	if m.featureLevel >= FeatureLevelMirrorChanges && !mr.Topics.Match(add.GetName()) { // It was discovered before an alteration.
+	if m.featureLevel >= FeatureLevelMirrorChanges && !m.selects(mr, add.GetName()) { // It was discovered before an alteration.
 		return wrongMirrorState("mirror %s does not select topic %s", mr.Name, quoteShort(add.GetName()))
 	}
 	if slices.Contains(mr.DeletedTopics, add.GetName()) {
@@ -305,7 +313,7 @@ func (m *mutation) limitTrims(c *metav1.ChangeMirror) *Rejection {
 func (v *View) TrimLimit(t *Topic, partition int32) int64 {
 	mr, ok := v.Mirror(t.Mirror.GetMirror())
 	// The mirror that copies a group includes its offsets in the topics of all mirrors of the source.
-	copiesGroups := func(o *Mirror) bool { return o.SourceClusterID == mr.SourceClusterID && len(o.Spec.GetGroups()) > 0 }
+	copiesGroups := func(o *Mirror) bool { return o.SourceClusterID == mr.SourceClusterID && v.CopiesGroups(o) }
 	if ok && v.featureLevel >= FeatureLevelMirrorChanges && slices.ContainsFunc(v.mirrors, copiesGroups) {
 		return t.Mirror.GetTrimLimits()[partition]
 	}

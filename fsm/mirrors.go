@@ -35,8 +35,9 @@ type Mirror struct {
 	ID string
 	// Spec is replaced by an alteration, and is otherwise the same pointer in every view. Callers must not modify it.
 	Spec *metav1.MirrorSpec
-	// Topics and Groups are the compiled patterns of Spec.
+	// Topics, Groups and AllowTakeover are the compiled patterns of Spec.
 	Topics, Groups  NameFilter
+	AllowTakeover   NameFilter
 	SourceClusterID string
 	CreatedMs       int64
 	// Paused stops all copying. Recovered means that a recovery has set it.
@@ -59,8 +60,27 @@ func (v *View) Mirror(name string) (*Mirror, bool) {
 	return v.firstMirror(func(mr *Mirror) bool { return mr.Name == name })
 }
 
-// GroupMirror returns the mirror that copies a consumer group's offsets until the group's coordinator takes it over. If
-// several mirrors select the group, the oldest one that is not finished has precedence.
+// SelectsGroupsByTopic reports whether a mirror copies the groups that have offsets in its topics, which is the
+// default. Only the source knows those groups. A mirror that excludes all groups does not have to query it.
+func (v *View) SelectsGroupsByTopic(mr *Mirror) bool {
+	return v.featureLevel >= FeatureLevelSafeDefaults && len(mr.Spec.GetGroups()) == 0 && !mr.ExcludesAllGroups()
+}
+
+// ExcludesAllGroups reports whether a mirror has the exclusion that turns the copying of groups off.
+func (mr *Mirror) ExcludesAllGroups() bool { return slices.Contains(mr.Spec.GetExcludeGroups(), ".*") }
+
+// CopiesGroups reports whether a mirror is set up to copy any group.
+func (v *View) CopiesGroups(mr *Mirror) bool {
+	return len(mr.Spec.GetGroups()) > 0 || v.SelectsGroupsByTopic(mr)
+}
+
+// MaySelectGroup reports whether a mirror selects a group, or does so if the group has offsets in one of its topics.
+func (v *View) MaySelectGroup(mr *Mirror, group string) bool {
+	return mr.Groups.Match(group) || v.SelectsGroupsByTopic(mr) && !mr.Groups.Excludes(group)
+}
+
+// GroupMirror returns the mirror whose patterns select a consumer group. If there are several, the oldest one that is
+// not finished has precedence.
 func (v *View) GroupMirror(group string) (found *Mirror, ok bool) {
 	for _, mr := range v.mirrors {
 		if mr.GroupsReleased || !mr.Groups.Match(group) {
@@ -174,8 +194,11 @@ func newMirror(name, id string, spec *metav1.MirrorSpec) (*Mirror, *Rejection) {
 	groups, badGroups := newNameFilter("groups", spec.GetGroups())
 	otherTopics, badOtherTopics := newNameFilter("exclude_topics", spec.GetExcludeTopics())
 	otherGroups, badOtherGroups := newNameFilter("exclude_groups", spec.GetExcludeGroups())
-	mr := &Mirror{Name: name, ID: id, Spec: spec, Topics: topics.except(otherTopics), Groups: groups.except(otherGroups)}
-	return mr, cmp.Or(r, badTopics, badGroups, badOtherTopics, badOtherGroups, checkPrincipals(spec))
+	movable, badMovable := newNameFilter("allow_takeover", spec.GetAllowTakeover())
+	mr := &Mirror{
+		Name: name, ID: id, Spec: spec, Topics: topics.except(otherTopics), Groups: groups.except(otherGroups), AllowTakeover: movable,
+	}
+	return mr, cmp.Or(r, badTopics, badGroups, badOtherTopics, badOtherGroups, badMovable, checkPrincipals(spec))
 }
 
 // NewMirror returns a mirror that is in no view, with the filters of a spec. Its error is a *Rejection.

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/pattern"
 )
 
@@ -62,6 +63,12 @@ func newNameFilter(field string, patterns []string) (f NameFilter, r *Rejection)
 func (f NameFilter) Match(name string) bool {
 	return matchesAny(f.patterns, name) && !matchesAny(f.exclusions, name)
 }
+
+// MatchTopic is like Match, but selects an automatic dead-letter topic exactly if it selects the topic of its jobs.
+func (f NameFilter) MatchTopic(name string) bool { return f.Match(access.JobTopic(name)) }
+
+// Excludes reports whether an exclusion of the filter matches a name.
+func (f NameFilter) Excludes(name string) bool { return matchesAny(f.exclusions, name) }
 
 // except returns a filter that selects none of the names that the patterns of another one match.
 func (f NameFilter) except(other NameFilter) NameFilter {

@@ -66,6 +66,8 @@ type Recovery struct {
 	// ReplacedWindowMs is the undelete window of a topic that was deleted and recreated after the backup. If it is 0, such
 	// a topic is not recovered, and its objects are left to the operator.
 	ReplacedWindowMs int64
+	// OffsetGap is the number of offsets that each writable partition skips after its recovered end. It may be 0.
+	OffsetGap int64
 	// UnreadableEnds holds the ids of the partitions whose last index was found to be corrupt or missing. It may be nil.
 	UnreadableEnds map[uint64]bool
 	// Schemas is the schema registry that the bucket holds. It may be nil. LostSchemaChanges is the number of changes
@@ -343,9 +345,7 @@ func (rb *rebuild) addNewTopics() {
 		t, known := rb.topics[uuid]
 		if !known {
 			name := rb.uses[uuid].name
-			if older, taken := byName[name]; taken {
-				rb.deleteReplacedTopic(older)
-			}
+			rb.freeName(byName, name)
 			byName[name] = uuid
 			t = &Topic{Name: name, UUID: uuid, CreatedMs: f.createdMs, Config: unlimitedRetention(), Mirror: rb.mirrorOfNewTopic(name, f)}
 			rb.topics[uuid] = t
@@ -425,7 +425,10 @@ func (rb *rebuild) view() (*View, error) {
 	v := b.view()
 	rb.pauseMirrors(v)
 	rb.recoverShareGroups(v)
-	rb.redoRestores(v)
+	if err := rb.leaveOffsetGaps(v); err != nil {
+		return nil, err
+	}
+	rb.redoRestores(v) // at the final feature level, which decides whether dead letters follow their topic
 	if err := v.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilt metadata is inconsistent: %w", err)
 	}

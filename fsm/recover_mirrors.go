@@ -10,7 +10,7 @@ import (
 
 // mirrorOfNewTopic returns the state of a topic that a mirror has discovered or reset since the backup, or nil.
 func (rb *rebuild) mirrorOfNewTopic(name string, f *freshTopic) *metav1.TopicMirror {
-	mr, ok := rb.base.firstMirror(func(mr *Mirror) bool { return f.mirrored && !mr.Finished && mr.Topics.Match(name) })
+	mr, ok := rb.base.firstMirror(func(mr *Mirror) bool { return f.mirrored && !mr.Finished && rb.base.selects(mr, name) })
 	if !ok {
 		return nil
 	}
@@ -106,6 +106,10 @@ func (rb *rebuild) pauseMirrors(v *View) {
 		if mr.Finished = mr.Finished || v.allPromoted(mr.Name); !mr.Finished {
 			mr.Paused, mr.Recovered = true, true
 			rb.result.PausedMirrors = append(rb.result.PausedMirrors, mr.Name)
+		}
+		// A group that is not released would take its final offsets from the source, and skip the input of lost output.
+		if mr.Finished && !known.Finished && rb.foundForcedPromotion(v, mr.Name) {
+			mr.GroupsReleased = true
 		}
 		v.setMirror(&mr)
 	}

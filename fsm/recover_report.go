@@ -37,8 +37,10 @@ type RecoveredTopic struct {
 type RecoveredPartition struct {
 	Number int32
 	ID     uint64
-	// LogStart is the log start offset, and End is the offset of the next record.
+	// LogStart is the log start offset, and End is the recovered end.
 	LogStart, End int64
+	// OffsetGap is the number of offsets that the partition skips after End.
+	OffsetGap int64
 	// Records is the number of readable offsets. In a compacted partition, it is an upper bound for the number of records.
 	Records int64
 	// Compacted means that compaction may have removed records.
@@ -54,6 +56,8 @@ type RecoveredGap struct {
 	Reason string
 	// Undecided is the number of offsets before From that may belong to transactions whose outcome is in the gap.
 	Undecided int64
+	// Skipped is the number of its offsets that are in offset gaps, and so never had records.
+	Skipped int64
 }
 
 // SkippedObject is an object that the recovery could not use.
@@ -78,7 +82,7 @@ func (r *RecoveryReport) LostRecords() int64 {
 	for _, t := range slices.Concat(r.Topics, r.Trash) {
 		for _, p := range t.Partitions {
 			for _, g := range p.Gaps {
-				n += g.To - g.From
+				n += g.To - g.From - g.Skipped
 			}
 		}
 	}
@@ -126,11 +130,11 @@ func (rb *rebuild) describe(v *View, t *Topic) RecoveredTopic {
 		p, _ := v.Partition(id)
 		rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(p)}
 		rp.Compacted = p.CompactedMs > 0 || t.compacts() || slices.ContainsFunc(rb.found[id], func(s *candidate) bool {
-			return s.records < s.EndOffset-s.BaseOffset
+			return s.records < p.CountOffsets(s.BaseOffset, s.EndOffset)
 		})
-		rp.Records = rp.End - rp.LogStart
+		rp.OffsetGap, rp.Records = max(p.lastGapEnd()-rp.End, 0), p.CountOffsets(rp.LogStart, rp.End)
 		for _, g := range rp.Gaps {
-			rp.Records -= g.To - g.From
+			rp.Records -= g.To - g.From - g.Skipped
 		}
 		rt.Partitions = append(rt.Partitions, rp)
 	}
@@ -151,7 +155,7 @@ func (rb *rebuild) gaps(p *Partition) []RecoveredGap {
 			}
 		}
 		if g.Reason != "" {
-			g.Undecided = p.undecidedBefore(i)
+			g.Undecided, g.Skipped = p.undecidedBefore(i), p.OffsetGaps.Within(g.From, g.To).Count()
 			gaps = append(gaps, g)
 		}
 	}

@@ -7,9 +7,9 @@ const generationsPerMs = 1000
 
 // recoverShareGroups adds the share groups of the backup to the recovered view.
 //
-// New records reuse the offsets above a recovered end, so a settled offset up there would skip them. For the same reason, a
-// receipt from the lost cluster must not match a new delivery. The backup may have missed generations, so the new one
-// comes from the clock.
+// Without an offset gap, new records reuse the offsets above a recovered end, so a settled offset up there would skip
+// them. For the same reason, a receipt from the lost cluster must not match a new delivery. The backup may have missed
+// generations, so the new one comes from the clock.
 func (rb *rebuild) recoverShareGroups(v *View) {
 	if v.featureLevel < FeatureLevelQueues {
 		return
@@ -34,7 +34,7 @@ func (rb *rebuild) recoverShareGroups(v *View) {
 				}
 			}
 		}
-		for _, old := range slices.AppendSeq(rb.base.ShareTopics(known), rb.base.trashedShareTopics(known)) {
+		for _, old := range slices.AppendSeq(rb.base.ShareTopics(known), rb.base.TrashedShareTopics(known)) {
 			t, ok := v.StoredTopic(old.UUID)
 			if !ok || !t.Trashed() {
 				continue

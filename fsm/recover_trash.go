@@ -41,6 +41,25 @@ func unlimitedRetention() map[string]string {
 	return map[string]string{ConfigRetentionMs: strconv.Itoa(Unlimited), ConfigRetentionBytes: strconv.Itoa(Unlimited)}
 }
 
+// freeName deletes the topic that has a name in byName, if there is one. Its automatic dead letters go with it, or
+// they would pass for those of its successor.
+func (rb *rebuild) freeName(byName map[string][16]byte, name string) {
+	uuid, taken := byName[name]
+	if !taken {
+		return
+	}
+	delete(byName, name)
+	rb.deleteReplacedTopic(uuid)
+	letters, hasLetters := byName[LetterTopicName(name)]
+	if !hasLetters || rb.in.Base != nil && rb.featureLevel < FeatureLevelSafeDefaults {
+		return
+	}
+	rb.freeName(byName, LetterTopicName(name))
+	if t, trashed := rb.topics[uuid]; trashed {
+		t.Deletion.letters = string(letters[:])
+	}
+}
+
 // deleteReplacedTopic handles a topic that must have been deleted, because a newer topic has its name. The deletion may
 // have been a mistake, or may have been undone, so the topic goes to the trash unless the lost cluster provably had
 // none.

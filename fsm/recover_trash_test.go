@@ -94,3 +94,21 @@ func TestLateUploadDoesNotRestoreATopic(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryKeepsDeadLettersWithTheirTopic(t *testing.T) {
+	p := newLostCluster(t)
+	p.mustApply(setLevel(FeatureLevelSafeDefaults))
+	p.create("jobs", 1)
+	p.create(LetterTopicName("jobs"), 1)
+	backup := p.state.View()
+	p.trash(1)
+	p.create("jobs", 1)
+	p.uploadAt("jobs", 1, 2)
+
+	v, _ := p.runRecovery(backup)
+	letters, ok := v.LetterTopic(storedTopic(v, 1))
+	require.True(t, ok)
+	require.Equal(t, uuidOf(2), letters.UUID[:])
+	_, ok = v.LetterTopic(storedTopic(v, 3))
+	require.False(t, ok, "the successor has no letters")
+}

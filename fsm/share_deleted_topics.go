@@ -61,17 +61,6 @@ func (v *View) SuspendedShareGroups(t *Topic) iter.Seq[*ShareGroup] {
 	}
 }
 
-// ResumedStart is like Start, but also covers a partition that the group consumes again once its topic is restored.
-func (g *ShareGroup) ResumedStart(p *Partition) (start ShareStart, ok bool) {
-	if _, suspended := g.trashed.Get(string(p.topic)); !suspended {
-		return g.Start(p)
-	}
-	if start, _ = g.starts.Get(p.ID); start.Retains {
-		start.RetainFrom = start.Offset // as in inheritShare
-	}
-	return start, true
-}
-
 // suspendedGeneration returns the generation in which the group had added a trashed topic, or 0 if it did not consume
 // it.
 func (g *ShareGroup) suspendedGeneration(t *Topic) uint64 {
@@ -79,8 +68,15 @@ func (g *ShareGroup) suspendedGeneration(t *Topic) uint64 {
 	return generation
 }
 
-// trashedShareTopics iterates over the topics of a group's suspended subscriptions.
-func (v *View) trashedShareTopics(g *ShareGroup) iter.Seq[*Topic] {
+// SuspendedStart is like Start for a partition of a trashed topic.
+func (g *ShareGroup) SuspendedStart(p *Partition) (start ShareStart, ok bool) {
+	start, _ = g.starts.Get(p.ID)
+	_, ok = g.trashed.Get(string(p.topic))
+	return start, ok
+}
+
+// TrashedShareTopics iterates over the topics of a group's suspended subscriptions.
+func (v *View) TrashedShareTopics(g *ShareGroup) iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
 		for uuid := range g.trashed.All() {
 			if t, ok := v.topicsByUUID.Get(uuid); ok && !yield(t) {

@@ -24,6 +24,9 @@ const (
 	maxDeletedShareTopics = 20
 )
 
+// RedriveSuffix ends the name of the share group through which the redrives of a queue consume its dead letters.
+const RedriveSuffix = ".redrive"
+
 // ShareGroup holds the topics of a queue and where it starts in their partitions. The state of individual records is in
 // the shards of those partitions. It is immutable once it is in a View.
 type ShareGroup struct {
@@ -179,7 +182,7 @@ func (m *mutation) changeShareGroup(c *metav1.ChangeShareGroup) *Rejection {
 	}
 	g.changeID = c.GetId()
 	g.forgetDeletedTopics(c.GetForgetTopics()...)
-	for t := range m.trashedShareTopics(g) {
+	for t := range m.TrashedShareTopics(g) {
 		if slices.Contains(c.GetForgetTopics(), t.Name) {
 			g.removeTopic(t)
 		}
@@ -204,7 +207,7 @@ func (m *mutation) changeShareGroup(c *metav1.ChangeShareGroup) *Rejection {
 func (m *mutation) editShareGroup(name string) (*ShareGroup, *Rejection) {
 	g, exists := m.ShareGroup(name)
 	if !exists {
-		if m.NumShareGroups() >= maxShareGroups {
+		if m.isShareGroupLimitReached(name) {
 			return nil, reject(reason.GroupFull, "the cluster has reached the limit of %d queues; delete unused ones", maxShareGroups)
 		}
 		if r := checkGroupName(name); r != nil {
@@ -216,6 +219,20 @@ func (m *mutation) editShareGroup(name string) (*ShareGroup, *Rejection) {
 	m.shareGroups = m.shareGroups.Set(name, g)
 	m.shareGeneration++
 	return g, nil
+}
+
+// isShareGroupLimitReached reports whether a new group would exceed maxShareGroups. Any queue may need a redrive group
+// for its first letter, so from FeatureLevelSafeDefaults on, the limit applies to each of the two kinds.
+func (v *View) isShareGroupLimitReached(name string) bool {
+	n := v.NumShareGroups()
+	if n >= maxShareGroups && v.featureLevel >= FeatureLevelSafeDefaults {
+		for other := range v.shareGroups.All() {
+			if strings.HasSuffix(other, RedriveSuffix) != strings.HasSuffix(name, RedriveSuffix) {
+				n--
+			}
+		}
+	}
+	return n >= maxShareGroups
 }
 
 // subscribe adds topics to a group. Members race to add the same topic, and only the first may choose the offsets.

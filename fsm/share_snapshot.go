@@ -18,7 +18,7 @@ func (sw *snapshotWriter) shareGroups(v *View) {
 	}
 	for name, g := range v.shareGroups.All() {
 		write(&metav1.ShareGroupItem{Group: name, ChangeId: g.changeID, DeletedTopics: g.DeletedTopics})
-		for _, t := range slices.AppendSeq(v.ShareTopics(g), v.trashedShareTopics(g)) {
+		for _, t := range slices.AppendSeq(v.ShareTopics(g), v.TrashedShareTopics(g)) {
 			generation := max(g.generation(t.key()), g.suspendedGeneration(t))
 			for ids := range slices.Chunk(t.PartitionIDs, maxItemOffsets) {
 				for offsets := range g.offsetsOf(ids) {

@@ -95,6 +95,15 @@ func (d ShareDrops) Proto() *metav1.ShareDrops {
 // Total returns the number of dropped records.
 func (d ShareDrops) Total() int64 { return d.Failed + d.Deleted + d.Compacted + d.Skipped }
 
+// OfLetters converts the totals of a queue's redrive group to drops of the queue. That group rejects the letters that
+// are erased. Compaction removes only duplicates, because each letter has a key of its own.
+func (d ShareDrops) OfLetters() ShareDrops {
+	if n := d.Deleted + d.Failed; n > 0 {
+		return ShareDrops{Deleted: n, LastMs: d.LastMs}
+	}
+	return ShareDrops{}
+}
+
 // Max combines two observations of the same totals, which only rise.
 func (d ShareDrops) Max(o ShareDrops) ShareDrops {
 	return ShareDrops{

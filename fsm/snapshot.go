@@ -188,7 +188,7 @@ func (sw *snapshotWriter) topics(v *View) {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Topic{Topic: &metav1.TopicItem{
 			Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, PartitionIds: t.PartitionIDs,
 			CompactionHeld: t.CompactionHeld, FirstProducerId: t.FirstProducerID, Mirror: t.Mirror,
-			Deletion: t.Deletion.proto(), RestoreId: t.RestoreID,
+			Deletion: t.Deletion.proto(), RestoreId: t.RestoreID, Erasure: t.Erasure,
 		}}})
 		for _, id := range t.PartitionIDs {
 			if sw.err != nil {
@@ -221,6 +221,7 @@ func (sw *snapshotWriter) partition(p *Partition) {
 
 		PromotedEndOffset: p.promotedEnd,
 		TrimmedMs:         p.trimmedMs,
+		OffsetGaps:        p.OffsetGaps.Encode(),
 	}
 	rest := p.Segments
 	for {

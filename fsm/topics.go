@@ -61,6 +61,10 @@ func (m *mutation) createTopic(c *metav1.CreateTopic) *Rejection {
 		return r
 	}
 	m.setTopic(t)
+	if jobs, ok := m.JobTopic(t); ok {
+		m.shareLimits(jobs)
+	}
+	m.shareLimits(t)
 	m.journal.topics.add(m.index, t.Name)
 	return nil
 }
@@ -147,6 +151,8 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 		}
 	}
 	m.setTopic(t)
+	m.shareLimits(t)
+	m.noteLoweredLimits(known, t, c.GetTimeMs())
 	m.result.TopicUuid = t.UUID[:]
 	return nil
 }
@@ -164,6 +170,13 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	if r := m.checkDeletion(t, c); r != nil {
 		return r
 	}
+	m.discardTopic(t, c)
+	return nil
+}
+
+// discardTopic carries out a deletion that has passed its checks, for a topic and for its automatic dead letters.
+func (m *mutation) discardTopic(t *Topic, c *metav1.DeleteTopic) {
+	letters, hasLetters := m.LetterTopic(t)
 	// The source of a mirror still has the records of a copy.
 	if c.GetExpiresMs() == 0 || m.featureLevel < FeatureLevelUndelete || t.Mirrored() {
 		m.removeTopic(t, c.GetTimeMs())
@@ -174,7 +187,9 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	if t.Mirror != nil {
 		m.forgetMirroredTopic(t)
 	}
-	return nil
+	if hasLetters {
+		m.discardTopic(letters, c)
+	}
 }
 
 func (v *View) checkDeletion(t *Topic, c *metav1.DeleteTopic) *Rejection {

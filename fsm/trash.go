@@ -29,6 +29,8 @@ type Deletion struct {
 
 	// segmentBytes is the size of the topic in the bucket at its deletion. It determines the order of evictions.
 	segmentBytes int64
+	// letters is the UUID of the automatic dead-letter topic that was deleted with the topic, or empty.
+	letters string
 }
 
 // WindowMs returns the length of the undelete window.
@@ -39,7 +41,8 @@ func (d *Deletion) proto() *metav1.TopicDeletion {
 		return nil
 	}
 	return &metav1.TopicDeletion{
-		DeletedMs: d.DeletedMs, ExpiresMs: d.ExpiresMs, DeletedBy: d.DeletedBy, SegmentBytes: d.segmentBytes, LastOfName: d.LastOfName,
+		DeletedMs: d.DeletedMs, ExpiresMs: d.ExpiresMs, DeletedBy: d.DeletedBy, SegmentBytes: d.segmentBytes, LettersUuid: []byte(d.letters),
+		LastOfName: d.LastOfName,
 	}
 }
 
@@ -48,8 +51,8 @@ func newDeletion(d *metav1.TopicDeletion) *Deletion {
 		return nil
 	}
 	return &Deletion{
-		DeletedMs: d.GetDeletedMs(), ExpiresMs: d.GetExpiresMs(), DeletedBy: d.GetDeletedBy(), LastOfName: d.GetLastOfName(),
-		segmentBytes: d.GetSegmentBytes(),
+		DeletedMs: d.GetDeletedMs(), ExpiresMs: d.GetExpiresMs(), DeletedBy: d.GetDeletedBy(), segmentBytes: d.GetSegmentBytes(),
+		letters: string(d.GetLettersUuid()), LastOfName: d.GetLastOfName(),
 	}
 }
 
@@ -127,6 +130,9 @@ func (m *mutation) trashTopic(known *Topic, c *metav1.DeleteTopic) {
 	t := *known
 	t.Mirror = nil // The mirror may be deleted in the meantime, so a promoted topic becomes an ordinary one.
 	t.Deletion = &Deletion{DeletedMs: c.GetTimeMs(), ExpiresMs: c.GetExpiresMs(), DeletedBy: c.GetDeletedBy()}
+	if letters, ok := m.LetterTopic(known); ok {
+		t.Deletion.letters = string(letters.key())
+	}
 	t.Deletion.segmentBytes, t.Deletion.LastOfName = m.SegmentBytes(known), m.featureLevel >= FeatureLevelSafeDefaults
 	m.setTrashed(&t)
 }

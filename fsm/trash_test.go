@@ -98,7 +98,7 @@ func TestTrashedTopicIsHiddenButKeepsItsData(t *testing.T) {
 		_, _, named := v.PartitionName(1)
 		require.Equal(t, []bool{false, false, false, true, false}, []bool{byName, byUUID, named, v.PartitionClosed(1), v.PartitionDeleted(1)})
 		require.Equal(t, []int{1, 1, 1, 1}, []int{v.NumTopics(), v.NumPartitions(), v.ShardPartitions(0), v.NumTrashedPartitions()})
-		require.Equal(t, &Deletion{trashedMs, trashedMs + windowMs, "terraform", false, 200}, storedTopic(v, 1).Deletion)
+		require.Equal(t, &Deletion{trashedMs, trashedMs + windowMs, "terraform", false, 200, ""}, storedTopic(v, 1).Deletion)
 		require.Empty(t, slices.Collect(v.UnusedObjects()))
 		require.Empty(t, v.DeletedTopics())
 		require.Zero(t, v.ObjectDeadSinceMs("shared"))

@@ -4,6 +4,7 @@ import (
 	"sort"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // NodeState determines whether a node may hold replicas.
@@ -78,6 +79,9 @@ type Topic struct {
 	// RestoreID identifies the topic's last restore from the trash, and is 0 if there was none. A deletion and a restore
 	// name the value that their proposer saw, so that a late retry changes nothing.
 	RestoreID uint64
+	// Erasure is nil unless this is an automatic dead-letter topic, and a client has asked to delete records of its job
+	// topic. Callers must not modify it.
+	Erasure *metav1.LetterErasure
 }
 
 // NumPartitions returns how many partitions the topic has.
@@ -105,6 +109,9 @@ type Partition struct {
 	MovedMs int64
 	// Pinned excludes the partition from the balancer's moves.
 	Pinned bool
+	// OffsetGaps holds the offsets that recoveries and forced promotions have skipped. Only the last gap can be pending;
+	// see PendingGapEnd.
+	OffsetGaps offsetset.Set
 
 	topic        topicKey // see View.TopicOf
 	epochOffset  int32    // see View.LeaderEpoch

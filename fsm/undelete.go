@@ -64,6 +64,9 @@ func (v *View) planUndelete(c *metav1.UndeleteTopic) (*Topic, *Rejection) {
 		return nil, invalid("config", "%v", err)
 	}
 	t.CompactionHeld = t.CompactionHeld && t.hasCompactPolicy()
+	if r := v.checkLettersHaveTopic(&t); r != nil {
+		return nil, r
+	}
 	if successor, taken := v.Topic(t.Name); taken {
 		return &t, v.checkReplaceable(successor, c.GetReplace())
 	}
@@ -112,6 +115,11 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 	m.setTopic(t)
 	m.resubscribeAll(t, trashed.Name)
 	m.journal.topics.add(m.index, t.Name)
+	if r := m.undeleteLetters(trashed, c); r != nil {
+		return r
+	}
+	m.shareLimits(t)
+	m.noteLoweredLimits(trashed, t, trashed.Deletion.DeletedMs)
 	m.result.TopicUuid = t.UUID[:]
 	return nil
 }
@@ -156,6 +164,9 @@ func (v *View) RestoreShards(t *Topic) []uint32 {
 		for p := range v.PartitionsOf(successor) {
 			needed[p.Shard] = true
 		}
+	}
+	for _, number := range v.letterRestoreShards(t) {
+		needed[number] = true
 	}
 	previous := v.placements.shards(t.Name)
 	for _, h := range previous[:min(len(previous), t.NumPartitions())] {

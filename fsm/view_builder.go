@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
@@ -234,7 +235,7 @@ func (b *viewBuilder) topic(t *metav1.TopicItem) error {
 	b.addTopic(&Topic{
 		Name: t.GetName(), UUID: uuid, Config: t.GetConfig(), CreatedMs: t.GetCreatedMs(), PartitionIDs: t.GetPartitionIds(),
 		CompactionHeld: t.GetCompactionHeld(), FirstProducerID: t.GetFirstProducerId(), Mirror: t.GetMirror(),
-		Deletion: newDeletion(t.GetDeletion()), RestoreID: t.GetRestoreId(),
+		Deletion: newDeletion(t.GetDeletion()), RestoreID: t.GetRestoreId(), Erasure: t.GetErasure(),
 	})
 	return nil
 }
@@ -284,6 +285,10 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 	if r != nil {
 		return r
 	}
+	gaps, err := offsetset.Decode(p.GetOffsetGaps())
+	if err != nil {
+		return fmt.Errorf("decode the offset gaps of partition id %d: %w", p.GetPartitionId(), err)
+	}
 	b.lastPartition = &Partition{
 		ID:           p.GetPartitionId(),
 		Shard:        p.GetShard(),
@@ -295,6 +300,7 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 		Tombstones:   Tombstones{End: p.GetTombstonesEndOffset(), SinceMs: p.GetTombstonesSinceMs(), Expired: p.GetTombstonesExpired()},
 		MovedMs:      p.GetMovedMs(),
 		Pinned:       p.GetPinned(),
+		OffsetGaps:   gaps,
 		topic:        topicKey(b.intern(string(uuid[:]))),
 		epochOffset:  p.GetEpochOffset(),
 		promotedEnd:  p.GetPromotedEndOffset(),

@@ -15,7 +15,7 @@ const deadLetterTopic = "letters"
 // queueConfigs has a queue that stores its dead letters, and one that drops them.
 var queueConfigs = map[string]map[string]string{
 	"mailer":  {"share.record.lock.duration.ms": "2000", "errors.deadletterqueue.topic.name": deadLetterTopic},
-	"resizer": {"share.record.lock.duration.ms": "2000"},
+	"resizer": {"share.record.lock.duration.ms": "2000", "errors.deadletterqueue.enable": "false"},
 }
 
 // createQueues returns a function that accepts, releases and rejects one record of each queue, which is too little to

@@ -58,7 +58,7 @@ func isolatedNode(t *testing.T, env *alertEnv) func() {
 			_, _ = produce(ctx, rest[round%2], "orders", p, "v", 0)
 		}
 		_, _ = rest[round%2].AlterTopic(ctx, &streamhousev1.AlterTopicRequest{
-			Name: "orders", SetConfig: map[string]string{"retention.ms": strconv.Itoa(1_000_000_000 + round)},
+			Name: "orders", SetConfig: map[string]string{"retention.ms": strconv.Itoa(1_000_000_000 + round)}, Confirm: true,
 		})
 	})
 	return func() {

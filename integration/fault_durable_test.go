@@ -12,6 +12,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/simulation/history"
 )
 
 // Producers write with acks=durable while nodes are killed and S3 fails. In each round, all nodes are killed at once
@@ -84,7 +85,7 @@ func (d *durableLoad) killDuringFaults(n *harness.Node, faults ...harness.ProxyF
 const lateUploads = 2
 
 // loseAllDisks kills all nodes at once, wipes their disks, and recovers the cluster from its bucket. The in-flight
-// uploads arrive after the recovered cluster has assigned their offsets to other records.
+// uploads arrive after the recovered cluster has skipped their offsets.
 func (d *durableLoad) loseAllDisks(round int) {
 	d.t.Helper()
 	before := len(d.c.Proxy.Held())
@@ -104,6 +105,11 @@ func (d *durableLoad) loseAllDisks(round int) {
 	require.GreaterOrEqual(d.t, r.Records, d.acked.Load())
 	for _, name := range d.lateObjects {
 		require.Contains(d.t, r.skipped(), name, "an object that arrived after an earlier recovery must be skipped")
+	}
+	for _, topic := range r.Topics {
+		for _, p := range topic.Partitions {
+			d.h.AddOffsetGap(history.Partition{Topic: topic.Topic, Number: p.Partition}, p.End, p.NextOffset)
+		}
 	}
 	endOutage()
 	late := d.missingObjects(d.t.Context(), d.c.Proxy.Held()[before:])

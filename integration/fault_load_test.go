@@ -239,7 +239,7 @@ func (l *load) readBack(n *harness.Node) {
 	ends, err := n.HighWatermarks(l.t.Context(), loadTopic)
 	require.NoErrorf(l.t, err, "high watermarks through %s", n.ID)
 	for partition, end := range ends {
-		records := make([]history.Record, 0, end)
+		var records []history.Record
 		err := n.ReadBack(l.t.Context(), loadTopic, partition, end, func(r *consumedRecord) error {
 			records = append(records, history.Record{Offset: r.GetOffset(), Value: string(r.GetValue())})
 			return nil

@@ -27,9 +27,6 @@ func TestHeartbeatAfterExpiry(t *testing.T) {
 	}
 	harness.Eventually(t, syncTimeout, "the session expires", func(ctx context.Context) error {
 		g, err := describe(ctx)
-		if harness.Reason(err) == "GROUP_NOT_FOUND" {
-			return nil // the offset retention has expired too
-		}
 		if err == nil && len(g.GetMembers()) > 0 {
 			err = errors.New("the member is still in the group")
 		}
@@ -40,7 +37,13 @@ func TestHeartbeatAfterExpiry(t *testing.T) {
 	require.Equal(t, "UNKNOWN_MEMBER", harness.Reason(err), harness.Describe(err))
 	err = commitAs("m", m.GetMemberEpoch(), &streamhousev1.CommittedOffset{})(callContext(t), n)
 	require.Equal(t, "UNKNOWN_MEMBER", harness.Reason(err), harness.Describe(err))
-	harness.Eventually(t, syncTimeout, "the group is deleted when its offset retention expires", func(ctx context.Context) error {
+	_, err = produce(callContext(t), n, "orders", 0, "deleted", streamhousev1.Acks_ACKS_QUORUM)
+	require.NoError(t, err)
+	_, err = describe(callContext(t))
+	require.NoError(t, err, "the group stays while its offset is valid")
+	_, err = n.TrimTopic(callContext(t), &streamhousev1.TrimTopicRequest{Name: "orders", BeforeOffsets: map[int32]int64{0: 1}})
+	require.NoError(t, err)
+	harness.Eventually(t, syncTimeout, "the group is deleted once its unused offset is below the log start offset", func(ctx context.Context) error {
 		_, err := describe(ctx)
 		if harness.Reason(err) == "GROUP_NOT_FOUND" {
 			return nil

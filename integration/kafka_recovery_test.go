@@ -74,6 +74,6 @@ func TestKafkaWritesSurviveRecovery(t *testing.T) {
 	c.Start()
 	c.WaitInSync(syncTimeout)
 	requireStart()
-	next := write(40) // 20 or 40, because the second batch is lost unless it was uploaded
+	next := write(40) // It follows the offset gap after 20 or 40, because the second batch is lost unless it was uploaded
 	require.Equal(t, next+20, write(60))
 }

@@ -137,7 +137,7 @@ func requireClientsLeave(t *testing.T, c *harness.Cluster, removed *harness.Node
 		return client.NewAdmin(cl)
 	}
 	member := newAdmin(c.Nodes[0].GRPCAddr)
-	changed, err := member.AlterTopic(t.Context(), "orders", client.TopicChange{Set: map[string]string{"retention.ms": "86400000"}})
+	changed, err := member.AlterTopic(t.Context(), "orders", client.TopicChange{Set: map[string]string{"retention.ms": "86400000"}, Confirm: true})
 	require.NoError(t, err)
 	harness.Eventually(t, syncTimeout, "a partition moves", func(ctx context.Context) error {
 		moves, err := member.MovePartitions(ctx, "orders", client.ToShard(changed.Partitions[0].Shard^1), 0)

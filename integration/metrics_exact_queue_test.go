@@ -23,8 +23,12 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	}
 	createLetters()
 	for name, config := range map[string]map[string]string{
-		"mailer": {groupconfig.LockDurationMs: "600000", groupconfig.Ordering: "key", groupconfig.DelayEnable: "true", groupconfig.DeadLetterTopic: "letters"},
-		"lossy":  {groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1"},
+		"mailer": {
+			groupconfig.LockDurationMs: "600000", groupconfig.Ordering: "key", groupconfig.BackoffMs: "0", groupconfig.DeadLetterTopic: "letters",
+		},
+		"lossy": {
+			groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1", groupconfig.DelayEnable: "false", groupconfig.DeadLetterEnable: "false",
+		},
 	} {
 		_, err := queues.CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{Name: name, Topics: []string{"jobs"}, Config: config})
 		require.NoError(t, err)
@@ -48,10 +52,10 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	}
 	w.c.CreateTopic("timers", 1, nil)
 	_, err = queues.CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{
-		Name: "timed", Topics: []string{"timers"}, Config: map[string]string{groupconfig.DelayEnable: "true"},
+		Name: "timed", Topics: []string{"timers"}, Config: map[string]string{groupconfig.DeadLetterEnable: "false"},
 	})
 	require.NoError(t, err)
-	w.write(n, &streamhousev1.ProduceBatchRequest{Topic: "timers", Records: []*streamhousev1.Record{due("soon")}})
+	w.write(n, &streamhousev1.ProduceBatchRequest{Topic: "timers", Records: []*streamhousev1.Record{due("soon"), {}}})
 	_, err = queues.Settle(callContext(t), &streamhousev1.SettleRequest{Queue: "timed", Settlements: []*streamhousev1.Settlement{
 		{Receipt: receive("timed", 1)[0].GetReceipt(), Action: streamhousev1.SettleAction_SETTLE_ACTION_ACCEPT},
 	}})
@@ -71,7 +75,7 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	_, err = queues.Receive(callContext(t), &streamhousev1.ReceiveRequest{Queue: "mailer", MaxRecords: -1})
 	require.Equal(t, "INVALID_FIELD", harness.Reason(err), harness.Describe(err))
 
-	const mailer, lossy = `queue="mailer",`, `queue="lossy",`
+	const mailer, lossy, malformed = `queue="mailer",`, `queue="lossy",`, `queue="timed",reason="failed"`
 	requireExpectations(t, p, slices.Concat(
 		expectSums("streamhouse_queue_records", map[string]float64{
 			mailer + `state="dead"`: 1, mailer + `state="ready"`: 2, mailer + `state="locked"`: 3, mailer + `state="delayed"`: 4, mailer + `state="blocked"`: 5,
@@ -83,7 +87,7 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 			`queue="timed",outcome="accepted"`: 1,
 		}),
 		expectSums("streamhouse_queue_dropped_records_total", map[string]float64{
-			lossy + `reason="failed"`: 7, lossy + `reason="retention"`: 0, lossy + `reason="reset"`: 0,
+			lossy + `reason="failed"`: 7, lossy + `reason="retention"`: 0, lossy + `reason="reset"`: 0, malformed: 1,
 		}),
 		expectSums("streamhouse_queue_malformed_due_times_total", map[string]float64{mailer: 0, lossy: 0, `queue="timed",`: 1}),
 		expectSums("streamhouse_queue_full_partitions", map[string]float64{mailer: 0}),
@@ -102,7 +106,9 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 
 	_, err = queues.ResetQueue(callContext(t), &streamhousev1.ResetQueueRequest{Name: "lossy", To: &streamhousev1.ResetQueueRequest_Latest{Latest: true}})
 	require.NoError(t, err)
-	requireExpectations(t, p, expectSums("streamhouse_queue_dropped_records_total", map[string]float64{lossy + `reason="failed"`: 7, lossy + `reason="reset"`: 12}))
+	requireExpectations(t, p, expectSums("streamhouse_queue_dropped_records_total", map[string]float64{
+		lossy + `reason="failed"`: 7, lossy + `reason="reset"`: 12, malformed: 1,
+	}))
 
 	createLetters()
 	_, err = queues.DeleteQueue(callContext(t), &streamhousev1.DeleteQueueRequest{Name: "lossy"})

@@ -41,8 +41,9 @@ type routeProbe struct {
 }
 
 const (
-	createProbeUser  = `POST /users {"name":"{user}"}`
-	writeProbeRecord = `POST /topics/{topic}/records {"records":[{"value":"v","partition":0}]}`
+	createProbeUser   = `POST /users {"name":"{user}"}`
+	compactProbeTopic = `PATCH /topics/{topic}/configs {"set":{"cleanup.policy":"compact"},"confirm":true}`
+	writeProbeRecord  = `POST /topics/{topic}/records {"records":[{"value":"v","partition":0}]}`
 
 	probeVersion         = `{"schema":"\"string\""}`
 	registerProbeVersion = "POST /subjects/versions?subject={topic} " + probeVersion
@@ -73,12 +74,12 @@ var routeProbes = map[string]routeProbe{
 	"GET /topics":                    {},
 	"POST /topics":                   {body: `{"name":"{topic}"}`, before: []string{"DELETE /topics/{topic}"}},
 	"GET /topics/{topic}":            {},
-	"PATCH /topics/{topic}":          {body: `{"partitions":1,"enable_compaction":true}`, before: []string{`PATCH /topics/{topic}/configs {"set":{"cleanup.policy":"compact"}}`}},
+	"PATCH /topics/{topic}":          {body: `{"partitions":1,"enable_compaction":true,"confirm":true}`, before: []string{compactProbeTopic}},
 	"DELETE /topics/{topic}":         {},
 	"POST /topics/{topic}/trim":      {body: `{"partitions":[{"partition":0,"log_start_offset":0}]}`},
 	"GET /topics/{topic}/partitions": {},
 	"GET /topics/{topic}/configs":    {},
-	"PATCH /topics/{topic}/configs":  {body: `{"set":{"cleanup.policy":"delete"}}`},
+	"PATCH /topics/{topic}/configs":  {body: `{"set":{"cleanup.policy":"delete"},"confirm":true}`},
 
 	// Earlier probes have deleted topics of the same name, so {uuid} selects the one that was live when the probe started.
 	"GET /deleted-topics":                     {},

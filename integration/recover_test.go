@@ -30,6 +30,11 @@ type recoverOutput struct {
 		Topic         string `json:"topic"`
 		TopicUUID     string `json:"topic_uuid"`
 		ConfigUnknown bool   `json:"config_unknown"`
+		Partitions    []struct {
+			Partition  int32 `json:"partition"`
+			End        int64 `json:"end"`
+			NextOffset int64 `json:"next_offset"`
+		} `json:"partitions"`
 	} `json:"topics"`
 	Skipped []struct {
 		Object string `json:"object"`

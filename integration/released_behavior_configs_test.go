@@ -151,7 +151,8 @@ func (in configInputs) observeGRPC(t *testing.T, v *version) behavior {
 	for key, values := range in.values { // Concurrent changes share their fsyncs.
 		group.Go(func() error {
 			for _, value := range values {
-				res, err := v.node.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: topics[key], SetConfig: map[string]string{key: value}})
+				req := &streamhousev1.AlterTopicRequest{Name: topics[key], SetConfig: map[string]string{key: value}, Confirm: true}
+				res, err := v.node.AlterTopic(ctx, req)
 				if err != nil && status.Code(err) != codes.InvalidArgument {
 					return fmt.Errorf("%s: %w", configInput(key, value), err)
 				}

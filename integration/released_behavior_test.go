@@ -39,7 +39,10 @@ type deliberateChange struct {
 	subject, inputs string
 }
 
-var deliberateChanges = []deliberateChange{}
+var deliberateChanges = []deliberateChange{
+	{"A lower retention, or the start of compaction, needs a confirmation", "commands", `\d+ topic alter events --config retention\.ms=.*`},
+	{"New native queues have delays", "commands", `\d+ queue (create|alter|describe) work.*`},
+}
 
 // Whatever the latest release accepts, this version accepts too, and it has the same meaning. One node of each version
 // gets the same inputs. Most of them are generated, so the test also finds the changes that nobody has thought of.

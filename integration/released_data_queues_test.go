@@ -24,7 +24,7 @@ func (c *dataCluster) writeQueue(t *testing.T, s *dataSet) {
 	c.CreateTopic(s.Name+"-dead", 1, map[string]string{"retention.ms": "-1", "errors.deadletterqueue.group.enable": "true"})
 	require.NoError(t, client.NewAdmin(cl).CreateQueue(callContext(t), queue, []string{topic}, map[string]string{
 		"share.delay.enable": "true", "share.ordering": "key", "share.delivery.count.limit": "7", "share.record.lock.duration.ms": "3600000",
-		"errors.deadletterqueue.topic.name": s.Name + "-dead", "errors.deadletterqueue.copy.record.enable": "true",
+		"errors.deadletterqueue.topic.name": s.Name + "-dead", "errors.deadletterqueue.copy.record.enable": "true", "share.retry.backoff.ms": "0",
 	}))
 	job := func(key, state string, headers ...client.Header) *client.Record {
 		return &client.Record{Topic: topic, Key: []byte(key), Value: []byte(state), Headers: headers}

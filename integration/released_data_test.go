@@ -151,7 +151,8 @@ func recoverReleasedData(t *testing.T, r release, archive []byte) {
 	t.Helper()
 	c := newDataCluster(t, r)
 	want := c.unpack(t, archive, false)
-	_, _, err := runRecover(t, c.Cluster, "--execute")
+	// Without a gap, every offset equals the recorded one. TestReleasedDataIsReadable recovers with the gap.
+	_, _, err := runRecover(t, c.Cluster, "--execute", "--offset-gap", "0")
 	require.NoError(t, err)
 	// The archive's deleted records are older than --purge-within, so a purge would change the segments at once. Compare
 	// them first, and then check that the purge changes nothing else.

@@ -60,7 +60,7 @@ func TestOperatorSeesFailingRewrites(t *testing.T) {
 	allowWrites := c.Proxy.Inject(harness.ProxyFault{Methods: []string{http.MethodPut}, Key: ".seg", Status: http.StatusForbidden})
 	allowDeletes := c.Proxy.Inject(harness.ProxyFault{Methods: []string{http.MethodDelete}, Key: ".seg", Status: http.StatusForbidden})
 	waitOutput(t, follower, "deleted", "topic", "delete", "deleted")
-	waitOutput(t, follower, "compact", "topic", "alter", "prices", "--config", "cleanup.policy=compact", "--enable-compaction")
+	waitOutput(t, follower, "compact", "topic", "alter", "prices", "--config", "cleanup.policy=compact", "--enable-compaction", "--execute")
 	waitConditions(t, p, 1, "MergesFailing", "MergesBehind", "PurgeLate")
 	waitOutput(t, follower, `(?s)deadline \(1 object.*compact \(1 partition.*LAST ERROR\n0 .*\.seg`, "cluster", "storage")
 	waitOutput(t, follower, `100% +never +- +(due for|.*cannot reach the object store)`, "topic", "describe", "prices") // the latter after three seconds

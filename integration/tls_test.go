@@ -83,6 +83,7 @@ func TestMigrationToTLSAndACLs(t *testing.T) {
 	rollingRestart(func(n *harness.Node) {
 		n.SetFlag("client-plaintext", "")
 		n.SetFlag("insecure", "")
+		n.SetFlag("initial-security", "observe")
 	})
 	enforceUnderLoad(t, c, "encrypted")
 	stopLoad()

@@ -92,7 +92,7 @@ func (h heldTopic) verify(t *testing.T) {
 // enable enables compaction, and waits until the older values are gone.
 func (h heldTopic) enable(t *testing.T) {
 	t.Helper()
-	h.run(t, "alter", "--enable-compaction")
+	h.run(t, "alter", "--enable-compaction", "--execute")
 	h.waitCompacted(t)
 	assert.NotContains(t, h.run(t, "describe"), "--enable-compaction")
 }

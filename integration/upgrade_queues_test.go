@@ -30,6 +30,7 @@ func newQueueUpgradeLoad(t *testing.T, c *harness.Cluster) *queueUpgradeLoad {
 	c.CreateTopic(upgradedDeadLetters, 1, map[string]string{"errors.deadletterqueue.group.enable": "true"})
 	require.NoError(t, client.NewAdmin(l.client).CreateQueue(callContext(t), upgradedQueue, []string{upgradedQueue}, map[string]string{
 		"share.record.lock.duration.ms": "3600000", "errors.deadletterqueue.topic.name": upgradedDeadLetters, "errors.deadletterqueue.copy.record.enable": "true",
+		"share.retry.backoff.ms": "0",
 	}))
 	return l
 }

@@ -59,6 +59,9 @@ func (c *Controller) Alter(ctx context.Context, r *streamhousev1.AlterMirrorRequ
 		if err := c.executePlan(ctx, a.next, a.added); err != nil {
 			a.notices.Addf(noticeTopic, "", "failed to create some topics; the mirror retries: %v", err)
 		}
+		if a.widensTopics() || a.widensGroups() {
+			c.claimGroups(ctx, a.next, &a.notices)
+		}
 		if r.GetAcceptRemovals() {
 			if err := c.acceptRemovals(ctx, a.next); err != nil {
 				return nil, fmt.Errorf("make the removals, after any change of the spec was applied: %w", err)
@@ -85,8 +88,8 @@ func newAlteration(all selection, r *streamhousev1.AlterMirrorRequest) (*alterat
 		return nil, err
 	}
 	next := *all.mirror
-	next.Spec, next.Topics, next.Groups = spec, compiled.Topics, compiled.Groups
-	dropped := all.unpromoted().where(func(t *fsm.Topic) bool { return !next.Topics.Match(t.Name) })
+	next.AdoptSpec(compiled)
+	dropped := all.unpromoted().where(func(t *fsm.Topic) bool { return !next.Topics.MatchTopic(t.Name) })
 	return &alteration{all: all, dropped: dropped, next: &next, added: &topicPlan{}}, nil
 }
 
@@ -128,9 +131,12 @@ func (a *alteration) widensTopics() bool {
 	return !isSubset(after.GetTopics(), before.GetTopics()) || !isSubset(before.GetExcludeTopics(), after.GetExcludeTopics())
 }
 
-func (a *alteration) widensGroups() bool {
-	before, after := a.specs()
-	return len(after.GetGroups()) > 0 && (!isSubset(after.GetGroups(), before.GetGroups()) || !isSubset(before.GetExcludeGroups(), after.GetExcludeGroups()))
+func (a *alteration) widensGroups() bool { return selectsMoreGroups(a.all.view, a.next, a.all.mirror) }
+
+// selectsMoreGroups reports whether m may select a group that another mirror does not. It disregards their topics.
+func selectsMoreGroups(view *fsm.View, m, other *fsm.Mirror) bool {
+	return view.CopiesGroups(m) && (!isSubset(m.Spec.GetGroups(), other.Spec.GetGroups()) ||
+		!isSubset(other.Spec.GetExcludeGroups(), m.Spec.GetExcludeGroups()) || view.SelectsGroupsByTopic(m) && !view.SelectsGroupsByTopic(other))
 }
 
 func isSubset(part, whole []string) bool {
@@ -197,7 +203,7 @@ func (c *Controller) checkSource(ctx context.Context, a *alteration, withACLs bo
 		for _, pattern := range unusedPatterns(a.next.Spec.GetTopics(), slices.Collect(maps.Keys(listing.Topics))) {
 			a.notices.Addf(noticeTopic, "", "no topic that the mirror can see at the source matches %s", explainPattern(pattern))
 		}
-		maps.DeleteFunc(listing.Topics, func(name string, _ source.Topic) bool { return a.all.mirror.Topics.Match(name) || a.all.has(name) })
+		maps.DeleteFunc(listing.Topics, func(name string, _ source.Topic) bool { return a.all.mirror.Topics.MatchTopic(name) || a.all.has(name) })
 		if a.added, err = c.planNewTopics(ctx, client, a.all.view, a.next, listing); err != nil {
 			return err
 		}
@@ -224,7 +230,7 @@ func (a *alteration) noteEffects() {
 	if a.stopsKeeping() {
 		a.notices.Addf(noticeTopic, "", "the records that the source has already deleted are deleted here too")
 	}
-	if len(before.GetGroups()) > 0 && (!isSubset(before.GetGroups(), after.GetGroups()) || !isSubset(after.GetExcludeGroups(), before.GetExcludeGroups())) {
+	if selectsMoreGroups(a.all.view, a.all.mirror, a.next) {
 		a.notices.Addf(noticeGroup, "", "a group that is no longer selected keeps its last copied offsets, and can run here without waiting for the source")
 	}
 	if before.GetAcls() && !after.GetAcls() {

@@ -14,6 +14,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
@@ -67,11 +68,12 @@ func TestAlterNeedsTheSourceOnlyForSomethingNew(t *testing.T) {
 			f.src.SetClusterID(sourcetest.ClusterID)
 		})
 		f.src.SetDown(true)
-		for _, text := range []string{moved, `fields: "groups" spec {groups: ".*"}`, `fields: "acls" spec {acls: true}`} {
+		for _, text := range []string{moved, `fields: "groups" spec {groups: ".*"}`, `fields: "exclude_groups"`, `fields: "acls" spec {acls: true}`} {
 			brokertest.RequireReason(t, reason.MirrorSourceFailed, errorOf(other.alter(text)))
 		}
 		before := f.supervisorOf(f.mirror())
-		require.NoError(t, errorOf(f.alter(`fields: ["max_bytes_per_second", "keep", "exclude_groups"] spec {max_bytes_per_second: 9 keep: true exclude_groups: "a"}`)))
+		require.NoError(t, errorOf(f.alter(`fields: ["max_bytes_per_second", "keep", "exclude_groups"]
+			spec {max_bytes_per_second: 9 keep: true exclude_groups: [".*", "a"]}`)))
 		require.EqualValues(t, 9, f.mirror().Spec.GetMaxBytesPerSecond())
 		require.Equal(t, []string{".*"}, f.mirror().Spec.GetTopics())
 		f.wait(time.Second)
@@ -138,5 +140,19 @@ func TestPoolUsesTheLatestAddressForAnOlderView(t *testing.T) {
 			require.Positive(t, dials.Load())
 			require.Error(t, errorOf(first.Request(t.Context(), kmsg.NewPtrMetadataRequest())))
 		})
+	})
+}
+
+func TestAllowingTakeoversNeedsItsFeatureLevelButNoSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const allow = `fields: "allow_takeover" spec {allow_takeover: "bill.*"}`
+		f := newFixtureAt(t, fsm.FeatureLevelSafeDefaults-1)
+		f.start("a")
+		f.src.SetDown(true)
+		brokertest.RequireReason(t, reason.FeatureLevelTooLow, errorOf(f.alter(allow)))
+		f.group.SetFeatureLevel(t, fsm.FeatureLevelSafeDefaults)
+		require.NoError(t, errorOf(f.alter(allow)))
+		require.True(t, f.mirror().AllowTakeover.Match("billing"))
+		require.Equal(t, []string{"bill.*"}, f.get().GetMirror().GetSpec().GetAllowTakeover())
 	})
 }

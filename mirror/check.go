@@ -45,7 +45,7 @@ func (c *Controller) check(ctx context.Context, sel selection, r *streamhousev1.
 		},
 	}
 	if !sel.mirror.Finished {
-		parts = append(parts, cmp.topics, cmp.acls, cmp.groups, cmp.schemas)
+		parts = append(parts, cmp.topics, cmp.acls, cmp.groups, cmp.unselectedGroups, cmp.schemas)
 	}
 	found := gather(comparing, parts...)
 

@@ -8,6 +8,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // proposeTimeout limits the wait for the metadata group, so that a decision is not applied long after it was made.
@@ -15,7 +16,7 @@ const proposeTimeout = 20 * time.Second
 
 // newChange starts a command about some topics of a mirror. The caller sets its Change.
 func newChange(m *fsm.Mirror, topics ...*fsm.Topic) *metav1.ChangeMirror {
-	change := &metav1.ChangeMirror{Name: m.Name, Id: m.ID, TimeMs: time.Now().UnixMilli()}
+	change := &metav1.ChangeMirror{Name: m.Name, Id: m.ID, TimeMs: clustertime.Now().UnixMilli()}
 	for _, t := range topics {
 		change.Topics = append(change.Topics, t.UUID[:])
 	}

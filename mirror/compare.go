@@ -110,7 +110,7 @@ func (c comparer) topics(ctx context.Context) (f findings) {
 func (c comparer) noteHidden(ctx context.Context, client *source.Client, listing *source.Metadata, n *source.Notices) error {
 	m := c.all.mirror
 	names := slices.DeleteFunc(unusedPatterns(m.Spec.GetTopics(), slices.Collect(maps.Keys(listing.Topics))), func(name string) bool {
-		return fsm.ValidateName(name) != nil || !m.Topics.Match(name) || c.all.has(name) || slices.Contains(m.DeletedTopics, name)
+		return fsm.ValidateName(name) != nil || !m.Topics.MatchTopic(name) || c.all.has(name) || slices.Contains(m.DeletedTopics, name)
 	})
 	if len(names) == 0 {
 		return nil
@@ -166,6 +166,18 @@ func (c comparer) groups(ctx context.Context) (f findings) {
 		} else {
 			f.notices = append(f.notices, n)
 		}
+	}
+	return f
+}
+
+// unselectedGroups finds the groups that would lose their offsets because the mirror does not select them.
+func (c comparer) unselectedGroups(ctx context.Context) (f findings) {
+	client, err := c.cfg.Sources.Get(c.all.mirror)
+	if err == nil {
+		f.notices, err = groups.Unselected(ctx, c.all.view, client, c.all.mirror)
+	}
+	if err != nil {
+		f.transient.Missingf(noticeTopic, "", "failed to find the consumer groups of the topics: %v", err)
 	}
 	return f
 }

@@ -14,6 +14,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/acls"
 	"github.com/streamhouse/streamhouse/mirror/groups"
@@ -59,9 +60,23 @@ func (c *Controller) Create(ctx context.Context, r *streamhousev1.CreateMirrorRe
 		if err := c.executePlan(ctx, m, plan); err != nil {
 			n.Addf(noticeTopic, "", "failed to create some topics; the mirror retries: %v", err)
 		}
+		c.claimGroups(ctx, m, &n)
 	}
 	res.Notices = sortedNotices(slices.Concat(n, res.GetNotices(), plan.report(m).notices))
 	return res, nil
+}
+
+// claimGroups makes sure that the groups of a mirror's topics wait for their takeover as soon as a request returns.
+func (c *Controller) claimGroups(ctx context.Context, m *fsm.Mirror, n *source.Notices) {
+	ctx, cancel := context.WithTimeout(ctx, min(previewTimeout, comparisonTimeout(ctx)))
+	defer cancel()
+	if err := groups.Claim(ctx, c.groupsConfig(), m); err != nil {
+		n.Addf(noticeGroup, "", "failed to copy some consumer groups; the mirror retries, so check its status before you move them: %v", err)
+	}
+}
+
+func (c *Controller) groupsConfig() groups.Config {
+	return groups.Config{Metadata: c.meta, Propose: c.cfg.Commands.Propose, Router: c.cfg.Router, Pool: c.cfg.Sources, Logger: c.cfg.Logger}
 }
 
 // newMirror makes all checks that need no source, and returns the mirror without the source's ID.
@@ -77,7 +92,7 @@ func (c *Controller) newMirror(ctx context.Context, r *streamhousev1.CreateMirro
 	if err != nil {
 		return nil, err
 	}
-	m.CreatedMs = time.Now().UnixMilli()
+	m.CreatedMs = clustertime.Now().UnixMilli()
 	view, change := c.meta.View(), createChange(m)
 	return m, cmp.Or(view.CheckCommandLevel(fsm.NewCommand(change)), view.CheckMirrorChange(change))
 }
@@ -167,16 +182,17 @@ func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 	view := c.meta.View()
-	res := &streamhousev1.CreateMirrorResponse{Mirror: (&observations{seenMs: time.Now().UnixMilli()}).summarize(view, m)}
+	res := &streamhousev1.CreateMirrorResponse{Mirror: (&observations{seenMs: clustertime.Now().UnixMilli()}).summarize(view, m)}
 	var (
 		wg                sync.WaitGroup
-		n                 source.Notices
+		n, unselected     source.Notices
 		consumers         groups.Status
 		rules             acls.Result
 		schemas           schemaimport.Result
 		aclErr, schemaErr error
 	)
 	wg.Go(func() { consumers = c.listGroups(ctx, client, m, &n) })
+	wg.Go(func() { unselected, _ = groups.Unselected(ctx, view, client, m) }) // The checks and the promotion report a failure.
 	if m.Spec.GetAcls() {
 		wg.Go(func() { rules, aclErr = acls.Plan(ctx, client, view, m) })
 	}
@@ -189,12 +205,12 @@ func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m
 		return nil, groupConflict(consumers.Conflict)
 	}
 	res.Mirror.Topics, res.Acls, res.Schemas = int32(len(res.GetTopics())), int32(rules.ACLs), int32(schemas.Versions)
-	res.Notices = slices.Concat(n, rules.Notices, schemas.Notices)
+	res.Notices = slices.Concat(n, unselected, rules.Notices, schemas.Notices)
 	return res, cmp.Or(aclErr, schemaErr)
 }
 
 func groupConflict(err error) error {
-	return reason.Invalid("groups", "%v; select other groups, or promote and delete that mirror first", err)
+	return reason.Invalid("groups", "%v; leave it out with --exclude-groups, or promote and delete that mirror first", err)
 }
 
 // previewSchemas plans the import within the previewTimeout of ctx. A large registry is no reason to reject a spec.

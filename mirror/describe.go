@@ -2,11 +2,11 @@ package mirror
 
 import (
 	"cmp"
-	"time"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
@@ -39,7 +39,7 @@ type observations struct {
 
 // progressOf returns the progress of an unpromoted topic.
 func (o *observations) progressOf(view *fsm.View, t *fsm.Topic) progress {
-	return o.trackerOf(t).progress(t, copiedEnds(view, t), time.Now().UnixMilli())
+	return o.trackerOf(t).progress(t, copiedEnds(view, t), clustertime.Now().UnixMilli())
 }
 
 func (o *observations) trackerOf(t *fsm.Topic) *tracker {

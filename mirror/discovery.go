@@ -35,7 +35,8 @@ type topicPlan struct {
 // selects reports whether a mirror's patterns select a topic of its source. Only its exact name selects a vendor's topic.
 func selects(m *fsm.Mirror, theirs source.Topic) bool {
 	named := func(pattern string) bool { return pattern == theirs.Name || pattern == regexp.QuoteMeta(theirs.Name) }
-	return m.Topics.Match(theirs.Name) && (!theirs.Internal || source.IsVendorTopic(theirs.Name) && slices.ContainsFunc(m.Spec.GetTopics(), named))
+	return m.Topics.MatchTopic(theirs.Name) &&
+		(!theirs.Internal || source.IsVendorTopic(theirs.Name) && slices.ContainsFunc(m.Spec.GetTopics(), named))
 }
 
 // planTopics compares a view with a listing of the source's topics. It ignores the topics that are not listed.
@@ -50,7 +51,7 @@ func planTopics(ctx context.Context, client *source.Client, view *fsm.View, m *f
 		t, exists := view.Topic(name)
 		own := belongsTo(t, m)
 		if !selects(m, theirs) && (!own || !t.Mirrored()) {
-			if source.IsVendorTopic(name) && m.Topics.Match(name) && !own {
+			if source.IsVendorTopic(name) && m.Topics.MatchTopic(name) && !own {
 				plan.notices.Addf(noticeTopic, name, "not copied, because it is internal to the source; to copy it, select it by its exact name")
 			}
 			continue

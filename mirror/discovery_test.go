@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
 )
 
@@ -44,6 +46,22 @@ func TestDiscoveryFollowsTheSource(t *testing.T) {
 		}
 		require.Regexp(t, "topic pad: .*already exists here", noticeText(f.get().GetNotices()))
 		require.Nil(t, f.stored("pad").Mirror)
+	})
+}
+
+func TestAutomaticLettersAreSelectedWithTheirTopic(t *testing.T) {
+	filter, err := fsm.NewNameFilter("topics", []string{"jobs", "__.*"})
+	require.NoError(t, err)
+	m := &fsm.Mirror{Topics: filter}
+	require.True(t, selects(m, source.Topic{Name: "__dead.jobs"}))
+	require.False(t, selects(m, source.Topic{Name: "__dead.other"}))
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.start("a")
+		f.addTopic("__dead.a")
+		f.editTopic("__dead.a", func(topic *sourcetest.Topic) { topic.Internal = true })
+		f.wait(syncInterval)
+		require.NotNil(t, f.stored("__dead.a"))
 	})
 }
 

@@ -82,15 +82,21 @@ func newFixture(t *testing.T) *fixture {
 
 func newFixtureAt(t *testing.T, level uint32) *fixture {
 	t.Helper()
+	return newFixtureIn(t, &brokertest.Cluster{Meta: brokertest.NewMetadata(t)}, level)
+}
+
+// newFixtureIn needs a cluster with shards only if the mirror copies consumer groups.
+func newFixtureIn(t *testing.T, c *brokertest.Cluster, level uint32) *fixture {
+	t.Helper()
 	f := &fixture{
-		t: t, group: &testGroup{Metadata: brokertest.NewMetadata(t)}, src: sourcetest.New(t),
+		t: t, group: &testGroup{Metadata: c.Meta}, src: sourcetest.New(t),
 		topics: make(map[string]*sourcetest.Topic), metrics: prometheus.NewPedanticRegistry(),
 	}
 	f.group.SetFeatureLevel(t, level)
 	pool := source.NewPool(source.Dialer{Dial: f.dial})
 	f.Controller = New(Config{
 		NodeID: "n1", Metadata: f.group, Commands: f.group, Sources: pool, Registerer: f.metrics, Logger: slog.New(slog.NewTextHandler(&f.logs, nil)),
-		MaxRecordBytes: 4 << 20,
+		MaxRecordBytes: 4 << 20, Router: c.Router,
 		Registry: registry.New(registry.Config{
 			Metadata: f.group, Auth: auth.New(auth.Config{Metadata: f.group}),
 			AwaitMirror: func(ctx context.Context) error { return f.AwaitSchemas(ctx) },
@@ -185,7 +191,8 @@ func (f *fixture) denyConfigs() (restore func()) {
 }
 
 func createRequest() *streamhousev1.CreateMirrorRequest {
-	return &streamhousev1.CreateMirrorRequest{Name: "old", Spec: &streamhousev1.MirrorSpec{Source: []string{sourcetest.Addr}, Topics: []string{".*"}}}
+	spec := &streamhousev1.MirrorSpec{Source: []string{sourcetest.Addr}, Topics: []string{".*"}, ExcludeGroups: []string{".*"}}
+	return &streamhousev1.CreateMirrorRequest{Name: "old", Spec: spec}
 }
 
 // start adds topics to the source, and mirrors all that it has.
@@ -194,7 +201,11 @@ func (f *fixture) start(topics ...string) {
 	for _, name := range topics {
 		f.addTopic(name)
 	}
-	require.NoError(f.t, errorOf(f.Create(f.t.Context(), createRequest())))
+	r := createRequest()
+	if f.group.View().FeatureLevel() < fsm.FeatureLevelMirrorChanges {
+		r.Spec.ExcludeGroups = nil
+	}
+	require.NoError(f.t, errorOf(f.Create(f.t.Context(), r)))
 	f.wait(1500 * time.Millisecond) // The test then acts between two polls.
 }
 

@@ -1,11 +1,10 @@
 package mirror
 
 import (
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 var (
@@ -104,7 +103,7 @@ func (o *observations) lagOf(view *fsm.View, t *fsm.Topic) progress {
 	case wasDeletedAtSource(t):
 		return progress{}
 	default:
-		return progress{recordsUnknown: true, lagMs: max(0, time.Now().UnixMilli()-t.Mirror.GetCaughtUpMs())}
+		return progress{recordsUnknown: true, lagMs: max(0, clustertime.Now().UnixMilli()-t.Mirror.GetCaughtUpMs())}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/copier"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
@@ -40,14 +41,14 @@ func (s *supervisor) poll(ctx context.Context, all selection) time.Duration {
 		return 0
 	}
 	s.noteSource(start, err, isActive(all.mirror))
-	stops, saves := s.track(polled, offsets, err, start.UnixMilli())
+	stops, saves := s.track(polled, offsets, err, clustertime.At(start).UnixMilli())
 	// A clock that has jumped ahead makes every busy topic look stale. Waiting gives the operator time to correct it,
 	// and a topic that really is stale stays so.
 	if len(stops) > 0 && (s.cfg.CheckClock == nil || s.cfg.CheckClock(ctx) == nil) {
 		s.stopTopics(ctx, all.view, stops)
 	}
 	if len(saves) > 0 && s.propose(ctx, saves...) == nil {
-		s.savedMs = start.UnixMilli()
+		s.savedMs = clustertime.At(start).UnixMilli()
 	}
 	if err == nil {
 		s.markFirstCopies(ctx, polled)
@@ -106,7 +107,7 @@ func (s *supervisor) noteSource(at time.Time, err error, active bool) {
 	s.mu.Lock()
 	wasUp := s.sourceErr == nil
 	if s.sourceErr = err; err == nil {
-		s.seenMs = at.UnixMilli()
+		s.seenMs = clustertime.At(at).UnixMilli()
 	}
 	s.mu.Unlock()
 	switch {

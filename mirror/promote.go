@@ -9,6 +9,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/groups"
 	"github.com/streamhouse/streamhouse/mirror/source"
@@ -20,6 +21,10 @@ const (
 	minPromoteTimeout     = 10 * time.Second
 	maxPromoteTimeout     = time.Hour
 )
+
+// PromotionGap is the number of offsets that a forced promotion skips after the source's last known end. It also covers
+// the offset gap of a recovery of the source that the mirror has not seen.
+const PromotionGap = 2 * fsm.OffsetGap
 
 // probeTimeout limits the wait for the source in a request that must also work without it.
 const probeTimeout = 2 * time.Second
@@ -45,11 +50,18 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 	change := newChange(sel.mirror, pending.topics...)
 	switch {
 	case r.GetForce():
-		c.noteKnownGaps(ctx, pending, &n)
+		status := c.leaderStatus(ctx, pending, &nodev1.GetMirrorStatusRequest{
+			Request: &streamhousev1.GetMirrorRequest{Name: pending.mirror.Name, IncludePartitions: true},
+		})
+		noteKnownGaps(pending, status, &n)
 		release := pending.coversAllUnpromoted() // It is final, and the groups of remaining topics still need their offsets copied.
-		change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}}
+		promote := &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}
+		if sel.view.FeatureLevel() >= fsm.FeatureLevelSafeDefaults {
+			promote.OffsetGap, promote.SourceEnds = PromotionGap, uncopiedEnds(sel.view, status)
+		}
+		change.Change = &metav1.ChangeMirror_Promote_{Promote: promote}
 		switch {
-		case len(sel.mirror.Spec.GetGroups()) == 0:
+		case !sel.view.CopiesGroups(sel.mirror):
 		case !release:
 			n.Addf(noticeGroup, "", "other topics remain, so the takeover of a consumer group still needs the source; force all topics if it is lost")
 		default:
@@ -71,7 +83,7 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 		if err := c.checkGaps(ctx, pending, r, &n); err != nil {
 			return nil, err
 		}
-		change.TimeMs = time.Now().UnixMilli()
+		change.TimeMs = clustertime.Now().UnixMilli()
 		begin.DeadlineMs = change.GetTimeMs() + timeoutMs
 	}
 	if err := c.apply(ctx, r.GetDryRun(), change); err != nil {
@@ -100,7 +112,7 @@ func (c *Controller) checkGaps(ctx context.Context, pending selection, r *stream
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cmp := comparer{c, selectAll(pending.view, pending.mirror), r.GetDryRun() || !isActive(pending.mirror)}
-	found := gather(ctx, cmp.topics, cmp.acls, cmp.groups, cmp.schemas)
+	found := gather(ctx, cmp.topics, cmp.acls, cmp.groups, cmp.unselectedGroups, cmp.schemas)
 	if final {
 		found = findings{notices: found.all()}
 	} else if !found.reached { // Every part has failed, and waiting may help all of them.
@@ -113,9 +125,21 @@ func (c *Controller) checkGaps(ctx context.Context, pending selection, r *stream
 	return nil
 }
 
-// noteKnownGaps adds what the metadata leader knows to be missing. It does not use the source.
-func (c *Controller) noteKnownGaps(ctx context.Context, pending selection, n *source.Notices) {
-	res := c.leaderStatus(ctx, pending, &nodev1.GetMirrorStatusRequest{Request: &streamhousev1.GetMirrorRequest{Name: pending.mirror.Name}})
+// uncopiedEnds returns the source's last known ends of the partitions whose copies are behind, by partition id.
+func uncopiedEnds(view *fsm.View, status *streamhousev1.GetMirrorResponse) map[uint64]int64 {
+	ends := make(map[uint64]int64)
+	for _, t := range status.GetTopics() {
+		for _, p := range t.GetPartitions() {
+			if id, ok := view.PartitionID(t.GetName(), p.GetPartition()); ok && p.GetSourceEndOffset() > p.GetEndOffset() {
+				ends[id] = p.GetSourceEndOffset()
+			}
+		}
+	}
+	return ends
+}
+
+// noteKnownGaps adds what is missing according to the metadata leader's status. It does not use the source.
+func noteKnownGaps(pending selection, res *streamhousev1.GetMirrorResponse, n *source.Notices) {
 	known := gaps(res.GetNotices())
 	for _, g := range res.GetGroups() { // The list of notices may be truncated.
 		named := func(n *streamhousev1.MirrorNotice) bool {

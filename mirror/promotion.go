@@ -10,6 +10,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
@@ -112,7 +113,7 @@ func (a *attempt) reload() {
 
 // tryUntilDeadline returns why the attempt must be canceled, or nil if it has no topics left.
 func (a *attempt) tryUntilDeadline(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, min(time.Until(time.UnixMilli(a.deadlineMs)), a.timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(-clustertime.Since(time.UnixMilli(a.deadlineMs)), a.timeout))
 	defer cancel()
 	defer a.setObstacle(nil)
 	var obstacle error
@@ -305,7 +306,7 @@ func (a *attempt) compare(ctx context.Context) error {
 	comparing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c := comparer{Controller: a.Controller, all: selectAll(a.members.view, a.members.mirror)}
-	steps := []func(context.Context) findings{c.topics, c.acls}
+	steps := []func(context.Context) findings{c.topics, c.acls, c.unselectedGroups}
 	if a.comparedAll = a.members.coversAllUnpromoted(); a.comparedAll {
 		steps = append(steps, c.groups)
 	}

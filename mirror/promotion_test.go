@@ -11,6 +11,7 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
 )
@@ -108,6 +109,9 @@ func TestForcedPromotionNeedsNoSource(t *testing.T) {
 		f.wait(time.Minute)
 		got := f.promote(true, "b").GetTopics()[0]
 		require.Equal(t, []int64{4, 10}, []int64{got.GetProgress().GetLagRecords(), got.GetPartitions()[0].GetSourceEndOffset()})
+		id, _ := f.group.View().PartitionID("b", 0)
+		p, _ := f.group.View().Partition(id)
+		require.Equal(t, offsetset.Set{{From: 6, To: 10 + PromotionGap}}, p.OffsetGaps, "the gap starts at the copy, and counts from the source")
 		require.False(t, f.mirror().GroupsReleased)
 		f.requireStates("promoted", "promoted", "mirroring")
 		f.promote(true, "c")

@@ -26,7 +26,8 @@ func (c *Controller) Reserve(ctx context.Context, names []string) map[string]boo
 	reserved := make(map[string]bool)
 	for _, m := range c.meta.View().Mirrors() {
 		selected := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-			return m.Finished || reserved[name] || fsm.ValidateName(name) != nil || !m.Topics.Match(name) || slices.Contains(m.DeletedTopics, name)
+			return m.Finished || reserved[name] || fsm.ValidateName(name) != nil || !m.Topics.MatchTopic(name) ||
+				slices.Contains(m.DeletedTopics, name)
 		})
 		if len(selected) == 0 {
 			continue

@@ -44,7 +44,7 @@ func selectTopics(view *fsm.View, name string, patterns []string) (selection, er
 	if err != nil || len(patterns) == 0 {
 		return all, err
 	}
-	sel := all.where(func(t *fsm.Topic) bool { return filter.Match(t.Name) })
+	sel := all.where(func(t *fsm.Topic) bool { return filter.Match(t.Name) || filter.MatchTopic(t.Name) })
 	if unused := unusedPatterns(patterns, sel.names()); len(unused) > 0 {
 		return sel, reason.New(reason.TopicNotFound, "no topic of mirror %s matches %s", m.Name, explainPattern(unused[0]))
 	}

@@ -40,6 +40,7 @@ func parseSpec(in *streamhousev1.MirrorSpec, current *metav1.MirrorSpec) (*metav
 		Secret: in.GetSecret(), Topics: in.GetTopics(), Groups: in.GetGroups(), Acls: in.GetAcls(), ClusterAcls: in.GetClusterAcls(),
 		Registry: strings.TrimSpace(in.GetRegistry()), Keep: in.GetKeep(), IntervalMs: intervalMs, MaxBytesPerSecond: in.GetMaxBytesPerSecond(),
 		ExcludeTopics: in.GetExcludeTopics(), ExcludeGroups: in.GetExcludeGroups(), MapCommonNames: in.GetMapCommonNames(),
+		AllowTakeover: in.GetAllowTakeover(),
 	}
 	spec.Principals, err = parsePrincipals(in.GetPrincipals())
 	changed := func(patterns func(*metav1.MirrorSpec) []string) []string {
@@ -52,7 +53,8 @@ func parseSpec(in *streamhousev1.MirrorSpec, current *metav1.MirrorSpec) (*metav
 		checkPatterns("topics", changed((*metav1.MirrorSpec).GetTopics)),
 		checkPatterns("groups", changed((*metav1.MirrorSpec).GetGroups)),
 		fsm.CheckPatterns("exclude_topics", changed((*metav1.MirrorSpec).GetExcludeTopics)),
-		fsm.CheckPatterns("exclude_groups", changed((*metav1.MirrorSpec).GetExcludeGroups)))
+		fsm.CheckPatterns("exclude_groups", changed((*metav1.MirrorSpec).GetExcludeGroups)),
+		fsm.CheckPatterns("allow_takeover", changed((*metav1.MirrorSpec).GetAllowTakeover)))
 }
 
 // parsePrincipals accepts the type "User:" on both sides of a mapping, and on neither.
@@ -106,7 +108,7 @@ func publicSpec(in *metav1.MirrorSpec) *streamhousev1.MirrorSpec {
 		Source: in.GetSource(), Secret: in.GetSecret(), Topics: in.GetTopics(), Groups: in.GetGroups(), Acls: in.GetAcls(),
 		ClusterAcls: in.GetClusterAcls(), Registry: in.GetRegistry(), Keep: in.GetKeep(), IntervalMs: in.GetIntervalMs(),
 		MaxBytesPerSecond: in.GetMaxBytesPerSecond(), ExcludeTopics: in.GetExcludeTopics(), ExcludeGroups: in.GetExcludeGroups(),
-		MapCommonNames: in.GetMapCommonNames(), Principals: in.GetPrincipals(),
+		MapCommonNames: in.GetMapCommonNames(), Principals: in.GetPrincipals(), AllowTakeover: in.GetAllowTakeover(),
 	}
 }
 
@@ -117,8 +119,9 @@ func DescribeSpec(in *streamhousev1.MirrorSpec) string {
 		return "a malformed spec"
 	}
 	return fmt.Sprintf("acls=%t cluster_acls=%t keep=%t secret=%q registry=%q source=%q topics=%q groups=%q exclude_topics=%q exclude_groups=%q "+
-		"map_common_names=%t principals=%q", spec.GetAcls(), spec.GetClusterAcls(), spec.GetKeep(), spec.GetSecret(), spec.GetRegistry(), spec.GetSource(),
-		spec.GetTopics(), spec.GetGroups(), spec.GetExcludeTopics(), spec.GetExcludeGroups(), spec.GetMapCommonNames(), spec.GetPrincipals())
+		"allow_takeover=%q map_common_names=%t principals=%q", spec.GetAcls(), spec.GetClusterAcls(), spec.GetKeep(), spec.GetSecret(),
+		spec.GetRegistry(), spec.GetSource(), spec.GetTopics(), spec.GetGroups(), spec.GetExcludeTopics(), spec.GetExcludeGroups(),
+		spec.GetAllowTakeover(), spec.GetMapCommonNames(), spec.GetPrincipals())
 }
 
 // DescribeAlteration is like DescribeSpec, for the fields that a request changes.

@@ -7,6 +7,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
@@ -19,7 +20,7 @@ const (
 const straysUnknown = "the source does not respond, so it is unknown whether it has had further writes to the promoted topics"
 
 func isWatchedForStrays(t *fsm.Topic) bool {
-	return !t.Mirrored() && time.Since(time.UnixMilli(t.Mirror.GetPhaseMs())) < strayWatch
+	return !t.Mirrored() && clustertime.Since(time.UnixMilli(t.Mirror.GetPhaseMs())) < strayWatch
 }
 
 // watchStrays counts the offsets that the source has beyond the ends of promoted copies. It logs no errors, because a

@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/mirror/acls"
 	"github.com/streamhouse/streamhouse/mirror/groups"
@@ -68,11 +69,11 @@ type supervisor struct {
 func newSupervisor(c *Controller, m *fsm.Mirror) *supervisor {
 	return &supervisor{
 		Controller: c, name: m.Name, id: m.ID, log: c.log.With("mirror", m.Name),
-		offsets: groups.NewCopier(groups.Config{Metadata: c.meta, Propose: c.cfg.Commands.Propose, Router: c.cfg.Router, Pool: c.cfg.Sources, Logger: c.cfg.Logger}, m),
+		offsets: groups.NewCopier(c.groupsConfig(), m),
 		schemas: schemaimport.NewMirror(c.cfg.Sources.Dialer(), c.cfg.Registry, m), schemaRequests: make(chan chan<- error),
 		promoteTurn: make(chan struct{}, 1),
 		observations: observations{
-			startedMs: time.Now().UnixMilli(), deleteRetentionMs: make(map[string]int64),
+			startedMs: clustertime.Now().UnixMilli(), deleteRetentionMs: make(map[string]int64),
 			trackers: make(map[[16]byte]*tracker), strays: make(map[[16]byte]int64),
 			obstacles: make(map[int64]error), reports: make(map[part]report),
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/listener/httpapi"
 )
 
 // startAccess opens the audit log and creates the authorizer that all listeners share.
@@ -26,7 +27,7 @@ func (n *Node) startAccess(ctx context.Context, st *stack) error {
 	}
 	n.metadata.plaintext = n.cfg.TLS.CertFile == ""
 	n.auth = auth.New(auth.Config{
-		Metadata: &n.metadata, RequireCredentials: n.cfg.NeedsCredentials(), OIDC: n.cfg.OIDC, Registerer: n.reg,
+		Metadata: &n.metadata, RequireCredentials: n.cfg.NeedsCredentials(), OnNetwork: n.cfg.OnNetwork(), OIDC: n.cfg.OIDC, Registerer: n.reg,
 		Audit: n.audit.Unsampled(), AuditChanges: n.audit.Reserved(), AuditErr: n.auditErr, Events: &n.events, NodeID: n.cfg.NodeID,
 		Clients: n.clients,
 	})
@@ -46,10 +47,18 @@ func callerOf(c net.Conn) auth.Caller {
 }
 
 // httpAccess authorizes HTTP requests.
-type httpAccess struct{ auth *auth.Authorizer }
+type httpAccess struct {
+	auth  *auth.Authorizer
+	hosts httpapi.Hosts
+}
 
 func httpCallContext(c net.Conn, r *http.Request, method string) context.Context {
 	return auth.WithCall(r.Context(), callerOf(c).WithHeader(r.Header.Get("Authorization")), method)
+}
+
+// Host implements httpAuthorizer.
+func (h httpAccess) Host(c net.Conn, r *http.Request) error {
+	return h.hosts.Check(r, h.auth, callerOf(c))
 }
 
 // Metrics implements httpAuthorizer.
@@ -73,6 +82,24 @@ type lazyMetadata struct {
 	atomic.Pointer[metadata.Group]
 
 	plaintext bool
+	// modeChosen is closed once a node that has moved to the network may serve clients. It is nil on other nodes.
+	modeChosen chan struct{}
+}
+
+// choosingModeKey marks the context of the request that closes modeChosen, which must not wait for that.
+type choosingModeKey struct{}
+
+// awaitsMode reports whether clients must wait for modeChosen.
+func (m *lazyMetadata) awaitsMode() bool {
+	if m.modeChosen == nil {
+		return false
+	}
+	select {
+	case <-m.modeChosen:
+		return false
+	default:
+		return true
+	}
 }
 
 var emptyView = fsm.New().View()
@@ -90,7 +117,7 @@ func (m *lazyMetadata) View() *fsm.View {
 // node keeps serving from its snapshot, as earlier releases did.
 func (m *lazyMetadata) CaughtUp() bool {
 	g := m.Load()
-	if g == nil || g.View().ClusterID() == "" {
+	if g == nil || g.View().ClusterID() == "" || m.awaitsMode() {
 		return false
 	}
 	if g.CaughtUp() {
@@ -100,11 +127,18 @@ func (m *lazyMetadata) CaughtUp() bool {
 	return !hasLeader && m.plaintext && g.View().Access().Mode() == access.Off
 }
 
-// Barrier implements auth.Metadata. It also waits until the cluster is bootstrapped.
+// Barrier implements auth.Metadata. It also waits until the cluster is bootstrapped, and for modeChosen.
 func (m *lazyMetadata) Barrier(ctx context.Context) error {
 	g := m.Load()
 	if g == nil {
 		return metadata.ErrNoLeader
+	}
+	if m.awaitsMode() && ctx.Value(choosingModeKey{}) == nil {
+		select {
+		case <-m.modeChosen:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", metadata.ErrNoLeader, ctx.Err())
+		}
 	}
 	for view := g.View(); view.ClusterID() == ""; view = g.View() {
 		if err := g.WaitApplied(ctx, view.Index()+1); err != nil {

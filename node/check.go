@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,8 +25,9 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// Check returns the startup errors that can be detected without network access. It writes nothing, binds no port and
-// does not lock the data directory, so it can run while the node is running. It does not read the Raft logs.
+// Check returns the startup errors that can be detected without joining the cluster. It writes no file, binds no port
+// and does not lock the data directory, so it can run while the node is running. It does not read the Raft logs, and
+// contacts the object store only to verify a requested encryption.
 //
 // Two conditions are only logged as warnings: a missing directory that this user cannot create, and a listen address
 // that does not belong to this machine. Settings are often checked before the machine is set up, or on a different
@@ -33,6 +35,9 @@ import (
 func Check(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 	c := checker{cfg, log}
 	c.checkListenAddrs()
+	if cfg.OnNetwork() && cfg.ChosenSecurity() == "" && readExposure(cfg.DataDir) == exposureTrusted {
+		log.Warn("the node last ran on loopback or with --insecure; if the security mode is off, it will not start without --initial-security")
+	}
 	warnIfMemoryIsShort(&cfg, cgroup.Self().MemoryLimit(), log)
 	_, adminErr := cfg.FirstAdmin()
 	return errors.Join(c.checkTLS(), c.checkDataDir(), adminErr, c.checkAuditFile(), c.checkTracing(ctx), c.checkObjectStore(ctx), c.checkAdminSocket())
@@ -203,9 +208,33 @@ func (c *checker) checkObjectStore(ctx context.Context) error {
 	if dir != "" {
 		err = c.checkDir(dir)
 	}
+	if err == nil && object.RequestsEncryption(c.cfg.ObjectStore) {
+		var b object.Bucket
+		if b, err = object.Open(ctx, c.cfg.ObjectStore); err == nil {
+			err = checkEncryption(ctx, b, c.cfg.ObjectStore, c.log)
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("--object-store %s: %w", object.Redact(c.cfg.ObjectStore), err)
 	}
+	return nil
+}
+
+const encryptionProbeTimeout = 5 * time.Second
+
+// checkEncryption returns an error if the object store ignores the encryption that its URL requests. A store that is
+// unavailable passes, because the bucket repeats the check before it stores any data.
+func checkEncryption(ctx context.Context, b object.Bucket, storeURL string, log *slog.Logger) error {
+	if !object.RequestsEncryption(storeURL) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, encryptionProbeTimeout)
+	defer cancel()
+	err := object.ProbeEncryption(ctx, b)
+	if err == nil || errors.Is(err, object.ErrEncryptionIgnored) {
+		return err
+	}
+	log.Warn("failed to verify that the object store applies sse; the node verifies it before its first upload", "reason", err.Error())
 	return nil
 }
 

@@ -51,7 +51,7 @@ func newHTTPServer(l net.Listener, cfg httpConfig) *httpServer {
 	cfg.Logger = cfg.Logger.With("logger", "http")
 	s := &httpServer{cfg: cfg, listener: l, readiness: observability.NewReadiness(cfg.Ready)}
 	s.http = &http.Server{
-		Handler:           withPathPrefix(cfg.API, s.restrict(s.routes())),
+		Handler:           s.withPathPrefix(s.restrict(s.routes())),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second, // limits the wait for a request body

@@ -12,6 +12,8 @@ import (
 // httpAuthorizer authorizes requests to all routes except the health checks. Its errors carry a reason code. Its
 // methods may block, and are safe for concurrent use.
 type httpAuthorizer interface {
+	// Host returns nil if the request is for a host name under which the node may serve this client.
+	Host(net.Conn, *http.Request) error
 	// Metrics returns nil if the client may scrape.
 	Metrics(net.Conn, *http.Request) error
 	// Debug returns nil if the client may use the remaining routes, such as /debug/pprof/.
@@ -45,17 +47,34 @@ func (s *httpServer) restrict(next http.Handler) http.Handler {
 		switch r.URL.Path {
 		case "/health", "/live":
 		case "/ready":
-			if !s.cfg.Access.Reasons(c, r) {
+			if s.cfg.Access.Host(c, r) != nil || !s.cfg.Access.Reasons(c, r) {
 				r = r.WithContext(context.WithValue(ctx, noReasonsKey{}, true))
 			}
 		case "/metrics":
-			if !s.cfg.MetricsPublic {
+			if err = s.cfg.Access.Host(c, r); err == nil && !s.cfg.MetricsPublic {
 				err = s.cfg.Access.Metrics(c, r)
 			}
 		default:
-			err = s.cfg.Access.Debug(c, r)
+			if err = s.cfg.Access.Host(c, r); err == nil {
+				err = s.cfg.Access.Debug(c, r)
+			}
 		}
 		if err != nil {
+			observability.WithWriteDeadline(denialHandler(err), writeTimeout).ServeHTTP(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// forOwnHosts checks only the host name of each request before passing it to next.
+func (s *httpServer) forOwnHosts(next http.Handler) http.Handler {
+	if s.cfg.Access == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c, _ := r.Context().Value(connKey{}).(net.Conn)
+		if err := s.cfg.Access.Host(c, r); err != nil {
 			observability.WithWriteDeadline(denialHandler(err), writeTimeout).ServeHTTP(w, r)
 			return
 		}

@@ -18,7 +18,7 @@ import (
 func (n *Node) newAPI() *httpapi.Server {
 	return httpapi.New(httpapi.Config{
 		NodeID: n.cfg.NodeID, ClusterName: n.cfg.ClusterName, Version: observability.Build().Version, Revision: observability.Build().Revision,
-		Auth: n.auth, Hosts: n.cfg.HTTPHosts, PathPrefix: n.cfg.HTTPPathPrefix, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		Auth: n.auth, Hosts: n.httpHosts(), PathPrefix: n.cfg.HTTPPathPrefix, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		CallerOf: func(r *http.Request) auth.Caller { return callerOf(r.Context().Value(connKey{}).(net.Conn)) },
 		WaitingFor: func() string {
 			if dependency := n.waitingFor.Load(); dependency != nil {
@@ -28,6 +28,10 @@ func (n *Node) newAPI() *httpapi.Server {
 		},
 		Logger: n.log, Registerer: n.reg, TracerProvider: n.tracing.Provider(),
 	})
+}
+
+func (n *Node) httpHosts() httpapi.Hosts {
+	return httpapi.Hosts{Listed: n.cfg.HTTPHosts, Advertised: n.cfg.AdvertisedHosts()}
 }
 
 // startAPI connects the HTTP API to the broker. The API shares the memory limits of the gRPC server.
@@ -48,9 +52,10 @@ func (n *Node) startAPI(ctx context.Context, st *stack, clientServer *clientgrpc
 
 // withAPI serves the API, the schema registry and the console, and passes all other requests to next. The console's
 // files are public, because they contain no data. The URLs in responses start with prefix.
-func withAPI(prefix string, api, next http.Handler) http.Handler {
-	files := observability.WithWriteDeadline(console.Handler(prefix), writeTimeout)
-	redirect := observability.WithWriteDeadline(http.RedirectHandler(prefix+console.Prefix, http.StatusFound), writeTimeout)
+func (s *httpServer) withAPI(prefix string, next http.Handler) http.Handler {
+	api := s.cfg.API
+	files := s.forOwnHosts(observability.WithWriteDeadline(console.Handler(prefix), writeTimeout))
+	redirect := s.forOwnHosts(observability.WithWriteDeadline(http.RedirectHandler(prefix+console.Prefix, http.StatusFound), writeTimeout))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
 		case strings.HasPrefix(path, httpapi.Root):

@@ -76,3 +76,29 @@ func TestPathPrefix(t *testing.T) {
 		require.Contains(t, body, want, path)
 	}
 }
+
+func TestOnlyProbesRespondToTheNameOfAnotherSite(t *testing.T) {
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	n := startNode(t, testConfig(t, "n1", t.TempDir(), map[string]string{
+		"http-api": "true", "http-path-prefix": "/p", "metrics-public": "true", "advertise-client-addr": "n1.example:50051",
+	}))
+	n.waitReady()
+	get := func(host, path string) int {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.cfg.HTTPAddr+path, nil)
+		require.NoError(t, err)
+		req.Host = host
+		res, err := http.DefaultClient.Do(req)
+		require.NoError(t, err)
+		require.NoError(t, res.Body.Close())
+		return res.StatusCode
+	}
+	for _, path := range []string{"/", "/metrics", "/debug/pprof/cmdline", "/ui/", "/p/ui/", "/api/v1/topics", "/p/api/v1/topics", "/subjects"} {
+		require.Equal(t, http.StatusForbidden, get("shop.example:8080", path), path)
+		for _, host := range []string{"localhost:8080", "broker:8080", "n1.example:8080", "10.0.0.1"} {
+			require.Equal(t, http.StatusOK, get(host, path), "%s%s", host, path)
+		}
+	}
+	for _, path := range []string{"/health", "/live", "/ready"} {
+		require.Equal(t, http.StatusOK, get("shop.example:8080", path), path)
+	}
+}

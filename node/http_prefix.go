@@ -13,20 +13,20 @@ type apiHandler interface {
 	PathPrefix() string
 }
 
-// withPathPrefix also serves the API, the schema registry and the console below the API's prefix. api may be nil.
+// withPathPrefix also serves the API, the schema registry and the console below the API's prefix.
 //
 // All paths remain available at the root, so probes and scrapers need no change, and a proxy may remove the prefix or
 // keep it. The metrics and the profiles are only at the root, so that a proxy that keeps the prefix does not publish them.
-func withPathPrefix(api apiHandler, next http.Handler) http.Handler {
-	if api == nil {
+func (s *httpServer) withPathPrefix(next http.Handler) http.Handler {
+	if s.cfg.API == nil {
 		return withoutAPI(next)
 	}
-	prefix := api.PathPrefix()
-	root := withAPI(prefix, api, next)
+	prefix := s.cfg.API.PathPrefix()
+	root := s.withAPI(prefix, next)
 	if prefix == "" {
 		return root
 	}
-	prefixed := withAPI(prefix, api, http.NotFoundHandler())
+	prefixed := s.withAPI(prefix, http.NotFoundHandler())
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.EscapedPath()+"/", prefix+"/") {
 			root.ServeHTTP(w, r)

@@ -32,7 +32,7 @@ func (n *Node) newMerger() {
 			return err
 		},
 		MustSlowDown:  func() bool { return cpus.delaysWrites() || n.uploads.Yielding() },
-		CheckClock:    func(ctx context.Context) error { return n.controller.CheckClock(ctx) },
+		CheckClock:    n.clock.Check,
 		Connections:   n.uploadConnections(),
 		Scheduler:     n.uploads,
 		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,

@@ -28,7 +28,7 @@ func (n *Node) newMirrors(router *routing.Router) {
 	n.mirrors = mirror.New(mirror.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: n.group, Router: router, Sources: n.sources,
 		Registry: n.broker.Registry(), Problems: n.copier.Report, Alive: n.alive, Logger: n.log, Registerer: n.reg,
-		MaxRecordBytes: n.cfg.MaxRecordBytes, CheckClock: func(ctx context.Context) error { return n.controller.CheckClock(ctx) },
+		MaxRecordBytes: n.cfg.MaxRecordBytes, CheckClock: n.clock.Check,
 	})
 }
 

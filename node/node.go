@@ -28,6 +28,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/peer"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/cluster/timesync"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -133,6 +134,7 @@ type Node struct {
 	kafkaServer    *kafka.Server   // nil without a Kafka listener
 	scrubber       *scrub.Scrubber
 	controller     *controller.Controller
+	clock          *timesync.Monitor
 	merger         *merge.Merger
 	sources        *source.Pool
 	copier         *copier.Copier
@@ -311,6 +313,9 @@ func (n *Node) Ready(context.Context) error {
 		return fmt.Errorf("%w; %s", err, n.member.Membership())
 	} else if err != nil {
 		return err
+	}
+	if n.metadata.awaitsMode() {
+		return errors.New("the node has moved to the network, and has not checked the security mode yet")
 	}
 	if s := n.group.View().Access(); n.cfg.BootstrapAdminFile != "" && s.Mode() == access.Enforce && !s.HasAdmin() {
 		return errors.New("the first administrator has not been created yet")

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -80,4 +81,26 @@ func TestMemberDoesNotWriteToUnverifiedBucket(t *testing.T) {
 	before := reads()
 	require.True(t, waitFor(func() bool { return reads() >= before+12 }))
 	require.NotContains(t, strings.Join(srv.Requests(), "\n"), "PUT /bucket/wrong")
+}
+
+func TestStoreThatIgnoresEncryptionFailsTheCheckAndTheStart(t *testing.T) {
+	t.Parallel()
+	store, dir := s3test.Start(t), t.TempDir()
+	plain := testConfig(t, "n1", dir, map[string]string{"object-store": store.URL("p")})
+	encrypted := plain
+	encrypted.ObjectStore += "&sse=AES256"
+	require.ErrorContains(t, Check(t.Context(), encrypted, slog.New(slog.DiscardHandler)), "remove sse=")
+	require.ErrorContains(t, startNode(t, encrypted).waitStartFailure(), "remove sse=", "a new node")
+
+	n := startNode(t, plain)
+	n.waitReady()
+	n.stop()
+	require.ErrorContains(t, startNode(t, encrypted).waitStartFailure(), "remove sse=", "a member of a cluster")
+
+	store.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
+		s3test.WriteError(w, r, http.StatusServiceUnavailable, "ServiceUnavailable")
+		return true
+	})
+	require.NoError(t, Check(t.Context(), encrypted, slog.New(slog.DiscardHandler)))
+	startNode(t, encrypted).waitReady()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/peer"
 	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/timesync"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
@@ -45,6 +46,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 	steps := []func(context.Context, *stack) error{
 		n.startTLS,
 		n.startFiles,
+		n.holdClientsIfMoved,
 		n.startClients,
 		n.startAccess,
 		n.startTracing,
@@ -56,6 +58,8 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.awaitPortMap,
 		n.startCluster,
 		n.startMetadata,
+		n.startClock,
+		n.chooseMode,
 		n.newGuard,
 		n.startEvents,
 		n.startSchemaBackups,
@@ -127,7 +131,9 @@ func (n *Node) startHTTP(ctx context.Context, st *stack) error {
 	if err != nil {
 		return fmt.Errorf("--http-addr: %w", err)
 	}
-	cfg := httpConfig{Gatherer: n.reg, Ready: n.Ready, Access: httpAccess{n.auth}, MetricsPublic: n.cfg.MetricsPublic, Logger: n.log}
+	cfg := httpConfig{
+		Gatherer: n.reg, Ready: n.Ready, Access: httpAccess{n.auth, n.httpHosts()}, MetricsPublic: n.cfg.MetricsPublic, Logger: n.log,
+	}
 	if n.cfg.HTTPAPI {
 		n.api = n.newAPI()
 		cfg.API = n.api
@@ -209,6 +215,9 @@ func (n *Node) startStore(ctx context.Context, st *stack) error {
 			return fmt.Errorf("--object-store %s: %w", object.Redact(n.cfg.ObjectStore), err)
 		}
 		return nil
+	}
+	if err := checkEncryption(ctx, b, n.cfg.ObjectStore, n.log); err != nil {
+		return fmt.Errorf("--object-store %s: %w", object.Redact(n.cfg.ObjectStore), err)
 	}
 	storeChecker := bootstrap.NewStoreChecker(n.bucket, n.cfg.ObjectStore, id, n.log.With("logger", "node"))
 	verified, err := storeChecker.CheckOnce(ctx)
@@ -333,6 +342,13 @@ func (n *Node) startMetadata(ctx context.Context, st *stack) error {
 	n.metadata.Store(n.group)
 	st.push("metadata loop", serve(ctx, "metadata", n.fatal, n.group.Run).stop)
 	n.member = bootstrap.NewMember(cfg, n.group)
+	return nil
+}
+
+// startClock starts to compare this node's clock with the others, before any component stores a time.
+func (n *Node) startClock(ctx context.Context, st *stack) error {
+	n.clock = timesync.New(timesync.Config{NodeID: n.cfg.NodeID, View: n.group.View, Peers: n.peers, Logger: n.log.With("logger", "node")})
+	st.push("clock", serve(ctx, "clock", n.fatal, n.clock.Run).stop)
 	return nil
 }
 

@@ -47,7 +47,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics, MetricsLagSeries: n.cfg.MetricsLagSeries,
 		OnAppend: n.meter.CountIn, Alive: n.alive, Fitness: n.gossip.Fitness, MetadataReplica: n.group.Replica(),
-		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg), Queues: &n.queues,
+		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg), Queues: &n.queues, AwaitClock: n.clock.Await,
 	})
 	shards := serve(ctx, "shards", n.fatal, n.shards.Run)
 	st.push("shards", shards.stop)
@@ -262,7 +262,7 @@ func (n *Node) startSchemaBackups(ctx context.Context, st *stack) error {
 // startController starts the controller. It is active only while this node leads the metadata group.
 func (n *Node) startController(ctx context.Context, st *stack) error {
 	c := controller.New(controller.Config{
-		NodeID: n.cfg.NodeID, Metadata: n.group, Gossip: stayingNodes{n.gossip}, Peers: n.peers, Bucket: n.bucket,
+		NodeID: n.cfg.NodeID, Metadata: n.group, Gossip: stayingNodes{n.gossip}, Peers: n.peers, Bucket: n.bucket, Clock: n.clock,
 		LastBackup: n.checkpointer.LastBackup, CheckCurrent: n.guard.Check, DeleteConnections: n.store.DeleteConnections,
 		GenerationInterval: n.cfg.GenerationInterval, History: n.newKeeper(), Pages: n.pages, OnMissing: n.reportMissing,
 		UpgradeHeld: func(ctx context.Context) (bool, error) {

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -87,7 +88,7 @@ func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkHere(view, batches); err != nil {
+	if err := cmp.Or(s.checkHere(view, batches), s.fsm.checkBacklog(batches)); err != nil {
 		return nil, err
 	}
 	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return s.rejectReason(view, &b) != reason.None }) {

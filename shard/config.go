@@ -28,7 +28,7 @@ type Settings struct {
 	UploadMemoryBytes int64
 	// MaxCommitDelay is the limit of the node's CommitDelay.
 	MaxCommitDelay time.Duration
-	// GroupOffsetsRetention is how long a consumer group without members is kept. Zero means forever.
+	// GroupOffsetsRetention is how long an unused committed offset is kept at least. Zero means forever.
 	GroupOffsetsRetention time.Duration
 	// UndeleteWindow is how long the previous offsets of a consumer group are kept after a reset. Zero keeps none.
 	UndeleteWindow time.Duration
@@ -72,6 +72,9 @@ type Config struct {
 	Scheduler *upload.Scheduler
 	// CommitDelay is shared by the shards of the node. It may be nil.
 	CommitDelay *CommitDelay
+	// AwaitClock returns once the node has tried to learn the cluster's time. A new leader calls it before it dates an
+	// entry or an upload. It may be nil.
+	AwaitClock func(ctx context.Context)
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.
 	Groups GroupBackups
 	// GroupSource checks mirrored consumer groups at their source. It may be nil.

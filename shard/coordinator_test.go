@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
@@ -176,7 +177,7 @@ func TestInstanceIDInUse(t *testing.T) {
 	})
 }
 
-// A group without members is deleted with its offsets when its retention expires. A group with members is kept.
+// A group without members is deleted when its retention has passed and its records are gone. One with members is kept.
 func TestUnusedGroupExpires(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -184,6 +185,8 @@ func TestUnusedGroupExpires(t *testing.T) {
 		n.run(heartbeat("live", "a", 0, 1))
 		require.NoError(t, n.commit("live", group.Committer{MemberID: "a", Epoch: 1}, 1))
 		require.NoError(t, n.commit("idle", group.Committer{}, 1))
+		n.write(1, 3, "a", true)
+		n.metadata.do(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 3}))
 		require.Eventually(t, func() bool {
 			states, err := n.shard.groups.Groups(t.Context(), nil)
 			return err == nil && len(states) == 1 && states[0].Name == "live"

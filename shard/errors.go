@@ -21,6 +21,8 @@ var (
 	// ErrLogFull means that the local logs have reached their size limit because uploads are not succeeding. Nothing
 	// was written.
 	ErrLogFull = reason.Sentinel(reason.LogFull, "local log has reached --log-max-bytes and is waiting for uploads to the object store")
+	// errLongBacklog means that a partition has reached maxPendingOffsets. Nothing was written.
+	errLongBacklog = reason.Sentinel(reason.LogFull, "too many records of the partition are waiting for uploads to the object store")
 	// ErrDiskFull means that the disk has less free space than --disk-min-free. Nothing was written.
 	ErrDiskFull = reason.Sentinel(reason.DiskFull, "disk has less free space than --disk-min-free")
 	// ErrBelowLocalLogStart means that the offset must be read from the object store, because it is no longer in this

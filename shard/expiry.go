@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
@@ -105,7 +106,7 @@ func (s *Shard) OldestRecordAge() time.Duration {
 		return age
 	}
 	if sinceMs, ok := s.fsm.state.pendingSinceMs(); ok {
-		age = max(age, time.Since(time.UnixMilli(sinceMs)))
+		age = max(age, clustertime.Since(time.UnixMilli(sinceMs)))
 	}
 	return age
 }

@@ -44,6 +44,8 @@ type replicaFSM struct {
 
 	// appliedBytes is the size of the batches applied since the replica was opened.
 	appliedBytes atomic.Int64
+	// longBacklog is set if a partition may have reached maxPendingOffsets.
+	longBacklog atomic.Bool
 
 	mu      sync.RWMutex
 	state   *state
@@ -166,6 +168,9 @@ func (f *replicaFSM) indexBatchLocked(position batchPosition, at int, partitionI
 	m := memBatch{base: res.BaseOffset, data: b}
 	f.local.addBatch(partitionID, position.index, m)
 	f.local.addExtent(partitionID, position.index, at, m)
+	if m.base/backlogCheckOffsets != m.next()/backlogCheckOffsets {
+		f.updateLongBacklogLocked()
+	}
 	f.notifyLocked(partitionID)
 }
 
@@ -175,6 +180,9 @@ func (f *replicaFSM) applyUploadedLocked(body []byte) error {
 		return err
 	}
 	f.state.markUploaded(ends)
+	if f.longBacklog.Load() {
+		f.updateLongBacklogLocked()
+	}
 	for _, e := range ends {
 		f.local.unpin(e.partitionID, e.end)
 		f.notifyLocked(e.partitionID)
@@ -257,6 +265,7 @@ func (f *replicaFSM) Restore(r io.ReadCloser) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.state = decoded.state
+	f.updateLongBacklogLocked()
 	f.pruneGroupCountersLocked() // this replica never applies the deletions that the snapshot covers
 	f.local = newLocal(f.local.tail.maxBytes)
 	f.local.pinned = decoded.pinned

@@ -69,6 +69,9 @@ func (s *Shard) startLeading(ctx context.Context) (stop func()) {
 func (s *Shard) lead(ctx context.Context) {
 	s.cfg.Metrics.segments.addShard(s.cfg.Shard, s.ledPartitions)
 	defer s.cfg.Metrics.segments.removeShard(s.cfg.Shard)
+	if s.cfg.AwaitClock != nil {
+		s.cfg.AwaitClock(ctx)
+	}
 	term, err := awaitBarrier(ctx, s.replica.Raft(), s.raftLeads)
 	if err != nil {
 		s.log.Info("lost leadership before applying the entries of previous leaders", "error", err)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/sampling"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/shard/txn"
@@ -115,7 +116,7 @@ func (m *transactionMetrics) age(storedMs int64) time.Duration {
 		m.times.Sweep()
 		m.sweptAt = time.Now()
 	}
-	return time.Since(time.UnixMilli(m.times.Correct(struct{}{}, storedMs)))
+	return clustertime.Since(time.UnixMilli(m.times.Correct(struct{}{}, storedMs)))
 }
 
 // Describe implements prometheus.Collector.

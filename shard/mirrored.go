@@ -13,7 +13,7 @@ import (
 // of its leader. The leader follows it with advance entries. Two invariants hide the difference from clients:
 //
 //   - The leader proposes a batch only if its view has the promotion, and it has applied the last advance. The batch
-//     therefore gets an offset that no mirrored record has.
+//     therefore gets an offset that no mirrored record has, and follows the offset gap of a forced promotion.
 //   - The leader rejects an offset as out of range only after CatchUp, because any node may already have served records from a
 //     newer manifest.
 
@@ -29,9 +29,7 @@ func (s *Shard) runAdvances(ctx context.Context) {
 		view := s.cfg.Metadata.View()
 		ids, ok := view.PartitionsChangedSince(cursor)
 		if !ok {
-			for t := range view.StoredTopics() {
-				ids = append(ids, t.PartitionIDs...)
-			}
+			ids = storedPartitionIDs(view)
 		}
 		cursor = view.TopicCursor()
 		s.logAdvances(ctx, ids)
@@ -42,9 +40,19 @@ func (s *Shard) runAdvances(ctx context.Context) {
 	}
 }
 
-// logAdvances advances those of the partitions that are behind their mirrored segments. It retries until ctx is done,
-// because Raft rejects entries during a leader transfer, which may fail.
+func storedPartitionIDs(view *fsm.View) (ids []uint64) {
+	for t := range view.StoredTopics() {
+		ids = append(ids, t.PartitionIDs...)
+	}
+	return ids
+}
+
+// logAdvances advances those of the partitions that are behind their mirrored segments or an offset gap. It retries
+// until ctx is done, because Raft rejects entries during a leader transfer, which may fail.
 func (s *Shard) logAdvances(ctx context.Context, ids []uint64) {
+	if s.fillGaps(ctx, ids) != nil {
+		return
+	}
 	for items := range slices.Chunk(s.dueAdvances(ids), maxAdvancedPartitions) {
 		_ = retryMoveStep(ctx, func() error { _, err := s.propose(ctx, encodeAdvance(s.nowMs(), items)); return err })
 	}
@@ -54,16 +62,17 @@ func (s *Shard) dueAdvances(ids []uint64) (items []advance) {
 	view := s.cfg.Metadata.View()
 	for _, id := range ids {
 		if p, ok := view.Partition(id); ok && s.awaitsAdvance(view, p) {
-			end := view.MirroredEnd(p)
+			end := min(view.FirstLoggedOffset(p), p.NextBase()) // A gap that is newer than fillGaps has to wait for its segment.
 			items = append(items, advance{partitionID: id, end: end, dataEnd: min(p.DataEnd(), end), transactional: p.HasTransactions()})
 		}
 	}
 	return items
 }
 
-// lacksMirrored reports whether the applied state of a partition ends before its mirrored segments do.
+// lacksMirrored reports whether the applied state of a partition ends before its mirrored segments or its last offset
+// gap.
 func (s *Shard) lacksMirrored(view *fsm.View, p *fsm.Partition) bool {
-	end := view.MirroredEnd(p)
+	end := view.FirstLoggedOffset(p)
 	return end > 0 && p.UploadedEnd <= end && s.storedEnd(p.ID) < end // a later upload proves the last advance
 }
 
@@ -72,11 +81,11 @@ func (s *Shard) awaitsAdvance(view *fsm.View, p *fsm.Partition) bool {
 	return s.lacksMirrored(view, p) && (s.hasArrived(p.ID) || p.Shard == s.cfg.Shard && s.Holds(p.ID))
 }
 
-// waitAdvanced blocks until this replica has applied the advance to a partition's mirrored end in the view.
+// waitAdvanced blocks until this replica has applied the advance to a partition's first logged offset in the view.
 func (s *Shard) waitAdvanced(ctx context.Context, view *fsm.View, p *fsm.Partition) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	end := view.MirroredEnd(p)
+	end := view.FirstLoggedOffset(p)
 	err := s.wait(ctx, p.ID, func(p *partition) bool { return p.next >= end })
 	if err != nil && ctx.Err() != nil {
 		return errBehindManifest

@@ -11,6 +11,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/hosted"
 )
@@ -74,7 +75,7 @@ func (src *source) run(ctx context.Context, h *hold) error {
 	}
 	t, _ := src.transfer(src.move.ID)
 	// The fence may be from a leader whose clock is ahead.
-	ctx, cancel := context.WithTimeout(ctx, min(fenceTimeout, fenceTimeout-time.Since(time.UnixMilli(t.sinceMs))))
+	ctx, cancel := context.WithTimeout(ctx, min(fenceTimeout, fenceTimeout-clustertime.Since(time.UnixMilli(t.sinceMs))))
 	defer cancel()
 	src.logStep("fence")
 	if err := src.retry(ctx, func() error { return src.handOverState(ctx) }); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/hosted"
@@ -121,7 +122,7 @@ func (s *Shard) runMove(ctx context.Context, id uint64) {
 func (s *Shard) resignIfCutOff(ctx context.Context, id uint64) {
 	wait := fenceTimeout
 	if t, ok := s.transfer(id); ok {
-		wait = max(wait, time.Since(time.UnixMilli(t.sinceMs)))
+		wait = max(wait, clustertime.Since(time.UnixMilli(t.sinceMs)))
 	}
 	for pause.For(ctx, wait) == nil {
 		// Listings wait for arriving slots even before the fence.
@@ -173,7 +174,7 @@ func (s *Shard) settleMove(ctx context.Context, id uint64, h *hold) (t transfer,
 		return t, false
 	}
 	if !t.incoming {
-		s.cfg.Metrics.movePause.Observe(max(time.Since(time.UnixMilli(t.sinceMs)), 0).Seconds())
+		s.cfg.Metrics.movePause.Observe(max(clustertime.Since(time.UnixMilli(t.sinceMs)), 0).Seconds())
 	}
 	moved := hosted.NewPart(t.partitions, t.slots)
 	for _, l := range s.hosted {

@@ -15,11 +15,12 @@ import (
 // After a recovery from the object store, the metadata contains the manifest but every shard starts with an empty log.
 // The first leader of each shard restores it in these steps:
 //
-//  1. Log seed entries that set the next offset of each partition to its end in the manifest.
-//  2. Log an abort marker for each transaction that the uploaded segments leave unfinished.
-//  3. Log the committed offsets of consumer groups from their backups in the object store.
-//  4. Back up these offsets under the new recovery id.
-//  5. Log a final seed entry that marks the restore as done.
+//  1. Commit a segment for the offset gap of each partition.
+//  2. Log seed entries that set the next offset of each partition to its end in the manifest.
+//  3. Log an abort marker for each transaction that the uploaded segments leave unfinished.
+//  4. Log the committed offsets of consumer groups from their backups in the object store.
+//  5. Back up these offsets under the new recovery id.
+//  6. Log a final seed entry that marks the restore as done.
 //
 // The shard rejects writes until the final entry is applied, so an offset that exists in the manifest is never assigned
 // again.
@@ -122,6 +123,9 @@ func (s *Shard) restoreAfterRecovery(ctx context.Context) error {
 // restoreOnce makes one attempt to restore the shard. Unless *logged is set, it starts from the first step, because a
 // previous leader may have stopped halfway. It sets *logged once the partitions and committed offsets are logged.
 func (s *Shard) restoreOnce(ctx context.Context, logged *bool) error {
+	if err := s.fillGaps(ctx, storedPartitionIDs(s.cfg.Metadata.View())); err != nil {
+		return err
+	}
 	view := s.cfg.Metadata.View()
 	if !*logged {
 		if err := s.logRecoveredOffsets(ctx, view); err != nil {
@@ -220,9 +224,11 @@ func (s *Shard) backUpRestoredGroups(ctx context.Context, view *fsm.View) error 
 // clampOffsets drops the offsets of deleted partitions and caps the remaining ones. The cap is the lowest end offset
 // that the partition had at any recovery since the commit, including the current recovery.
 //
-// Offsets beyond the cap may have been reused for new records, which the group would skip. The current end in the
-// manifest is not a sufficient cap, because records may have been written since the recovery. If the metadata at the
-// start of a recovery epoch is unknown, the group restarts at the log start offset.
+// Without an offset gap, the offsets beyond the cap are reused for new records, which the group would skip. The current
+// end in the manifest is not a sufficient cap, because records may have been written since the recovery. If the
+// metadata at the start of a recovery epoch is unknown, the group restarts at the log start offset.
+//
+// A group that has reached an offset gap continues after it, because Kafka's tools would count the gap as lag.
 func clampOffsets(view *fsm.View, epochStarts []*fsm.View, offsets []group.Offset) []group.Offset {
 	var kept []group.Offset
 	for _, o := range offsets {
@@ -239,6 +245,7 @@ func clampOffsets(view *fsm.View, epochStarts []*fsm.View, offsets []group.Offse
 				o.Offset = min(o.Offset, earlier.NextBase())
 			}
 		}
+		o.Offset = p.OffsetGaps.Skip(o.Offset)
 		if o.Kafka && o.Offset != committed {
 			o.LeaderEpoch = -1 // the leader epoch belongs to a lost record
 		}

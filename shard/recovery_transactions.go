@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/aborts"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 const (
@@ -52,6 +53,20 @@ func (s *Shard) seedPartitions(ctx context.Context, view *fsm.View) ([]*metav1.S
 // seedTransactions returns the state of a recovered partition's transactions. The unfinished parts are open in it, so the
 // last stable offset hides their records until abortRecoveredParts has written their markers.
 func (s *Shard) seedTransactions(ctx context.Context, p *fsm.Partition) (*metav1.ShardPartitionTransactions, error) {
+	parts, err := s.unfinishedParts(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	t := partitionTransactions{completeFrom: p.NextBase(), dataEnd: p.DataEnd()}
+	for _, o := range parts {
+		ref := txn.Ref{ID: recoveredTransactionalID, Name: txn.Name{Producer: txn.Producer{ID: o.ProducerID, Epoch: o.Epoch}}}
+		t.open = append(t.open, part{Ref: ref, first: o.First, end: p.NextBase(), sinceMs: s.nowMs()})
+	}
+	return t.proto(), nil
+}
+
+// unfinishedParts returns the parts that need an abort marker after the end of a partition's manifest.
+func (s *Shard) unfinishedParts(ctx context.Context, p *fsm.Partition) ([]record.OpenPart, error) {
 	ctx, cancel := context.WithTimeout(ctx, seedIndexTimeout)
 	defer cancel()
 	parts, err := aborts.Unfinished(ctx, s.indexes(), p)
@@ -60,12 +75,7 @@ func (s *Shard) seedTransactions(ctx context.Context, p *fsm.Partition) (*metav1
 	if err != nil && (!aborts.Unreadable(err) || p.StableEnd() < p.NextBase()) {
 		return nil, fmt.Errorf("partition id %d: %w", p.ID, err)
 	}
-	t := partitionTransactions{completeFrom: p.NextBase(), dataEnd: p.DataEnd()}
-	for _, o := range parts {
-		ref := txn.Ref{ID: recoveredTransactionalID, Name: txn.Name{Producer: txn.Producer{ID: o.ProducerID, Epoch: o.Epoch}}}
-		t.open = append(t.open, part{Ref: ref, first: o.First, end: p.NextBase(), sinceMs: s.nowMs()})
-	}
-	return t.proto(), nil
+	return parts, nil
 }
 
 // seedChunks splits partitions into the contents of seed entries. An open part counts like a partition.

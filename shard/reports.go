@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
@@ -72,7 +73,7 @@ func (s *Shard) runReports(ctx context.Context) {
 		for _, t := range s.openTransactions() {
 			at, ok := due[t.Ref]
 			if !ok { // an earlier leader with a clock that is ahead may have stored the part
-				at = now.Add(reportAge - max(now.Sub(time.UnixMilli(t.sinceMs)), 0))
+				at = now.Add(reportAge - max(clustertime.Since(time.UnixMilli(t.sinceMs)), 0))
 			}
 			stillDue[t.Ref] = at
 			number, ok := view.GroupShard(txn.RoutingKey(t.ID))

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -153,11 +154,11 @@ func (s *Shard) BacklogAge() time.Duration {
 	s.backlogMu.Lock()
 	defer s.backlogMu.Unlock()
 	s.backlogTimes.Sweep()
-	return max(time.Since(time.UnixMilli(s.backlogTimes.Correct(struct{}{}, sinceMs))), 0)
+	return max(clustertime.Since(time.UnixMilli(s.backlogTimes.Correct(struct{}{}, sinceMs))), 0)
 }
 
 // nowMs returns the timestamp for a new entry. The state machine ignores timestamps that go backwards.
-func (s *Shard) nowMs() int64 { return time.Now().UnixMilli() }
+func (s *Shard) nowMs() int64 { return clustertime.Now().UnixMilli() }
 
 // Run proposes entries, uploads records and takes checkpoints until ctx is done. It returns after all of its goroutines
 // have exited. When it stops, calls that are waiting on the shard return ErrClosed.

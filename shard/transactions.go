@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -90,7 +91,7 @@ func (s *Shard) checkTransactionRequest(ctx context.Context, r *TransactionReque
 	if len(r.Writes) == 0 {
 		return nil
 	}
-	return s.cfg.Budget.Check()
+	return cmp.Or(s.cfg.Budget.Check(), s.fsm.checkBacklog(r.Writes))
 }
 
 // CheckTransactionLevel returns an error if the cluster may contain nodes that do not support transactions.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 )
 
 // maxFileBytes limits a file of offsets.
@@ -33,7 +34,8 @@ type Target struct {
 //   - the JSON output of "group describe", and the new offsets in that of "group reset" and "group undo".
 //
 // It returns at least one offset, and at most one for each partition.
-func ReadFile(r io.Reader, group string) (targets []Target, err error) {
+func ReadFile(r io.Reader, group string) ([]Target, error) {
+	targets := &targetList{indexes: make(map[client.TopicPartition]int)}
 	data, err := io.ReadAll(io.LimitReader(r, maxFileBytes+1))
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
 	switch {
@@ -44,36 +46,68 @@ func ReadFile(r io.Reader, group string) (targets []Target, err error) {
 	case bytes.HasPrefix(data, []byte{0xff, 0xfe}) || bytes.HasPrefix(data, []byte{0xfe, 0xff}):
 		return nil, errors.New("the file is encoded in UTF-16; save it as UTF-8")
 	case bytes.HasPrefix(bytes.TrimSpace(data), []byte("{")):
-		targets, err = parseJSON(data)
+		err = parseJSON(data, targets)
 	default:
-		targets, err = parseCSV(data, group)
+		err = parseCSV(data, group, targets)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if len(targets) == 0 {
+	if len(targets.list) == 0 {
 		return nil, fmt.Errorf("the file has no offsets for group %q", group)
 	}
-	origins := make(map[client.TopicPartition]string, len(targets))
-	for _, t := range targets {
-		if first, repeated := origins[t.TopicPartition]; repeated {
-			return nil, fmt.Errorf("%s: partition %d of topic %.255q already has an offset in %s", t.Origin, t.Partition, t.Topic, first)
-		}
-		origins[t.TopicPartition] = t.Origin
-	}
-	return targets, nil
+	return targets.list, nil
 }
 
-func parseCSV(data []byte, group string) (targets []Target, err error) {
+// targetList collects targets. It rejects a repetition immediately, because a file has capacity for millions of them.
+type targetList struct {
+	list    []Target
+	indexes map[client.TopicPartition]int
+}
+
+func (l *targetList) add(t Target) error {
+	if first, repeated := l.indexes[t.TopicPartition]; repeated {
+		return fmt.Errorf("%s: partition %d of topic %.255q already has an offset in %s", t.Origin, t.Partition, t.Topic, l.list[first].Origin)
+	}
+	l.indexes[t.TopicPartition], l.list = len(l.list), append(l.list, t)
+	return nil
+}
+
+// maxColumns is far above the columns of a valid file. The CSV reader needs a hundred bytes even for an empty one.
+const maxColumns = 1000
+
+func checkColumns(data []byte) error {
+	line, columns, quoted := 1, 1, false
+	for _, c := range data {
+		switch {
+		case c == '"':
+			quoted = !quoted
+		case c == '\n':
+			if line++; !quoted {
+				columns = 1
+			}
+		case c == ',' && !quoted:
+			if columns++; columns > maxColumns {
+				return fmt.Errorf("line %d: got more than %d columns; expected 3 or 4", line, maxColumns)
+			}
+		}
+	}
+	return nil
+}
+
+func parseCSV(data []byte, group string, targets *targetList) error {
+	if err := checkColumns(data); err != nil {
+		return err
+	}
 	r := csv.NewReader(bytes.NewReader(data))
-	r.FieldsPerRecord, r.TrimLeadingSpace = -1, true
+	r.FieldsPerRecord, r.TrimLeadingSpace, r.ReuseRecord = -1, true, true
 	columns := 0
 	for {
 		row, err := r.Read()
 		if errors.Is(err, io.EOF) {
-			return targets, nil
+			return nil
 		} else if err != nil {
-			return nil, err // It names the line.
+			return err // It names the line.
 		}
 		line, _ := r.FieldPos(0)
 		origin, n, first := fmt.Sprintf("line %d", line), len(row), columns == 0
@@ -81,9 +115,9 @@ func parseCSV(data []byte, group string) (targets []Target, err error) {
 		case strings.TrimSpace(strings.Join(row, "")) == "":
 			continue
 		case n != 3 && n != 4:
-			return nil, fmt.Errorf("%s: got %.80q; expected TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET", origin, strings.Join(row, ","))
+			return fmt.Errorf("%s: got %.80q; expected TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET", origin, strings.Join(row, ","))
 		case !first && n != columns:
-			return nil, fmt.Errorf("%s: got %d columns; expected %d, as in the lines before", origin, n, columns)
+			return fmt.Errorf("%s: got %d columns; expected %d, as in the lines before", origin, n, columns)
 		}
 		columns = n
 		topic, partition, offset := strings.TrimSpace(row[n-3]), strings.TrimSpace(row[n-2]), strings.TrimSpace(row[n-1])
@@ -91,16 +125,19 @@ func parseCSV(data []byte, group string) (targets []Target, err error) {
 			continue
 		}
 		t, err := newTarget(origin, topic, partition, offset)
-		if err != nil {
-			return nil, err
+		if err == nil && (n == 3 || row[0] == group) {
+			err = targets.add(t)
 		}
-		if n == 3 || row[0] == group {
-			targets = append(targets, t)
+		if err != nil {
+			return err
 		}
 	}
 }
 
-func parseJSON(data []byte) (targets []Target, err error) {
+func parseJSON(data []byte, targets *targetList) error {
+	if err := decodecost.Check("the file", len(data), decodecost.JSON(data)); err != nil {
+		return err
+	}
 	var file struct {
 		Topic      string `json:"topic"`
 		Partitions []struct {
@@ -117,9 +154,9 @@ func parseJSON(data []byte) (targets []Target, err error) {
 		} else if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			at, err = e.Offset, fmt.Errorf("unexpected %s in the field %q", e.Value, e.Field)
 		} else {
-			return nil, err
+			return err
 		}
-		return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(data[:max(min(at, int64(len(data)))-1, 0)], []byte("\n")), err)
+		return fmt.Errorf("line %d: %w", 1+bytes.Count(data[:max(min(at, int64(len(data)))-1, 0)], []byte("\n")), err)
 	}
 	for i, p := range file.Partitions {
 		offset := cmp.Or(p.To, p.Committed)
@@ -127,12 +164,14 @@ func parseJSON(data []byte) (targets []Target, err error) {
 			continue
 		}
 		t, err := newTarget(fmt.Sprintf("partitions[%d]", i), cmp.Or(p.Topic, file.Topic), p.Partition.String(), offset.String())
-		if err != nil {
-			return nil, err
+		if err == nil {
+			err = targets.add(t)
 		}
-		targets = append(targets, t)
+		if err != nil {
+			return err
+		}
 	}
-	return targets, nil
+	return nil
 }
 
 func newTarget(origin, topic, partition, offset string) (Target, error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/internal/decodecost/costtest"
 )
 
 func target(topic string, partition int32, offset int64, origin string) Target {
@@ -93,4 +94,18 @@ func FuzzReadFile(f *testing.F) {
 			seen[got.TopicPartition] = true
 		}
 	})
+}
+
+func TestFilesOfEmptyElementsTakeLittleMemory(t *testing.T) {
+	for text, want := range map[string]string{
+		strings.Repeat(",", 1<<20):                                "line 1: got more than 1000 columns",
+		strings.Repeat("\"\n\",", 1<<18):                          "got more than 1000 columns",
+		strings.Repeat("t,0,0\n", 1<<18):                          "already has an offset in line 1",
+		`{"partitions":[` + strings.Repeat("{},", 1<<18) + "{}]}": "too many elements",
+	} {
+		costtest.RequireProportional(t, len(text), func() {
+			_, err := ReadFile(strings.NewReader(text), "g")
+			require.ErrorContains(t, err, want)
+		})
+	}
 }

@@ -5,6 +5,7 @@
 package handover
 
 import (
+	"iter"
 	"slices"
 	"strings"
 
@@ -115,28 +116,50 @@ func covered(sorted []string, a access.ACL) []string {
 	}
 }
 
-// CheckRemoval rejects the removal of an ACL that a mirror has added and would add again. A paused mirror does that when it
-// resumes, but a pause is the only way to proceed in a cluster that cannot alter mirrors yet.
+// CheckRemoval rejects the removal of an ACL that a mirror has added and would add again.
 func CheckRemoval(view *fsm.View, remove []access.ACL) error {
-	canAlter := view.FeatureLevel() >= fsm.FeatureLevelMirrorChanges
-	for _, m := range view.Mirrors() {
-		if len(remove) == 0 || !m.Spec.GetAcls() || m.Finished || m.Paused && !canAlter {
-			continue
-		}
-		owners, copied := New(view, m, nil), make(map[access.ACL]bool, len(m.ACLs))
-		for _, a := range m.ACLs {
-			copied[a] = true
-		}
-		i := slices.IndexFunc(remove, func(a access.ACL) bool { return copied[a] && owners.Of(a) != Local })
+	if len(remove) == 0 {
+		return nil
+	}
+	for m, restores := range restorers(view) {
+		i := slices.IndexFunc(remove, restores)
 		if i < 0 {
 			continue
 		}
 		stop := "alter " + m.Name + " --acls=false"
-		if !canAlter {
+		if view.FeatureLevel() < fsm.FeatureLevelMirrorChanges {
 			stop = "pause " + m.Name
 		}
 		return reason.New(reason.WrongMirrorState, "mirror %s has copied the ACL %q, and would restore it; remove it at the source, "+
 			"override it with a deny here, or first stop the copying with: streamhouse mirror %s", m.Name, remove[i], stop)
 	}
 	return nil
+}
+
+// Removable returns the ACLs of a list whose removal CheckRemoval accepts. It modifies the list.
+func Removable(view *fsm.View, list []access.ACL) []access.ACL {
+	for _, restores := range restorers(view) {
+		list = slices.DeleteFunc(list, restores)
+	}
+	return list
+}
+
+// restorers returns each mirror that copies ACLs, with a function that reports whether it would restore an ACL. A
+// paused mirror does that when it resumes, but a pause is the only way to proceed in a cluster that cannot alter
+// mirrors yet.
+func restorers(view *fsm.View) iter.Seq2[*fsm.Mirror, func(access.ACL) bool] {
+	return func(yield func(*fsm.Mirror, func(access.ACL) bool) bool) {
+		for _, m := range view.Mirrors() {
+			if !m.Spec.GetAcls() || m.Finished || m.Paused && view.FeatureLevel() < fsm.FeatureLevelMirrorChanges {
+				continue
+			}
+			owners, copied := New(view, m, nil), make(map[access.ACL]bool, len(m.ACLs))
+			for _, a := range m.ACLs {
+				copied[a] = true
+			}
+			if !yield(m, func(a access.ACL) bool { return copied[a] && owners.Of(a) != Local }) {
+				return
+			}
+		}
+	}
 }

@@ -233,7 +233,7 @@ func (p *readPass) resolve(ctx context.Context, r *PartitionRead) error {
 	if r.TopicID != [16]byte{} && r.TopicID != ref.Topic.UUID {
 		return locate.TopicNotFound(r.Topic)
 	}
-	r.ref, r.LogStart = ref, ref.Partition.LogStart
+	r.ref, r.LogStart, r.Offset = ref, ref.Partition.LogStart, ref.Partition.ReadOffset(r.Offset)
 	local, err := p.locator.RequireLeader(ref.Partition.Shard)
 	if err == nil {
 		return p.resolveOnLeader(ctx, local, r)

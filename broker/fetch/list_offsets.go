@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -57,6 +58,8 @@ type PartitionOffset struct {
 	TimestampMs int64
 	// Metadata is free text that was committed with the offset.
 	Metadata string
+	// Gaps holds the partition's offset gaps. Only ListOffsets sets it.
+	Gaps offsetset.Set
 }
 
 // ListOffsets resolves a position in the given partitions of a topic, or in all partitions if none are given.
@@ -80,7 +83,7 @@ func (rd *Reader) ListOffsets(ctx context.Context, topic string, numbers []int32
 			if err != nil {
 				return err
 			}
-			out[i] = PartitionOffset{Partition: number, PartitionID: ref.Partition.ID, TimestampMs: -1}
+			out[i] = PartitionOffset{Partition: number, PartitionID: ref.Partition.ID, TimestampMs: -1, Gaps: ref.Partition.OffsetGaps}
 			switch position.With(ReadCommitted) {
 			case Earliest:
 				out[i].Offset = ref.Partition.LogStart

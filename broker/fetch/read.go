@@ -74,7 +74,7 @@ func (rd *Reader) readStored(ctx context.Context, ref locate.PartitionRef, q rea
 func (rd *Reader) readNow(ctx context.Context, ref locate.PartitionRef, q readQuery) (f ReadResult, err error) {
 	for retried := false; ; {
 		p := ref.Partition
-		if q.offset < p.LogStart {
+		if q.offset = p.ReadOffset(q.offset); q.offset < p.LogStart {
 			return ReadResult{}, OutOfRange(q.offset, p.LogStart, q.end(p, rd.router.LikelyEnds(ctx, rd.watermarks, p)))
 		}
 		if local, ok := rd.router.Local(p.Shard); ok {

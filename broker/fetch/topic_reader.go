@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -94,11 +95,13 @@ type Bounds struct {
 	AfterEnd int64
 	// Confirmed means that End comes from the leader. Otherwise the partition may have newer records.
 	Confirmed bool
+
+	gaps offsetset.Set
 }
 
 // Check returns an OFFSET_OUT_OF_RANGE error if a read cannot start at offset.
 func (b Bounds) Check(offset int64) error {
-	if offset < b.Start || offset > b.End+b.AfterEnd && b.Confirmed {
+	if b.gaps.Skip(offset) < b.Start || offset > b.End+b.AfterEnd && b.Confirmed {
 		return OutOfRange(offset, b.Start, b.End)
 	}
 	return nil
@@ -123,7 +126,7 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 			return nil, err
 		}
 		p := ref.Partition
-		out[i] = Bounds{Start: p.LogStart, End: p.LogStart}
+		out[i] = Bounds{Start: p.LogStart, End: p.LogStart, gaps: p.OffsetGaps}
 		out[i].raise(routing.ManifestBounds(p), r.isolation)
 		local, ok := r.rd.locator.Holder(p)
 		if ok {

@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 
@@ -11,6 +12,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/internal/protocodec"
 )
 
@@ -18,19 +20,38 @@ import (
 // receive buffer. Otherwise a leader would copy every accepted byte into newly allocated memory. The codec retains the
 // request and its buffer until release is called, so every decoded request must be released. It is safe for concurrent
 // use.
+//
+// A codec can neither wait for memory nor choose the status of an RPC. It therefore leaves a request that is expensive
+// to decode empty, and the guard decodes it once it is admitted.
 type codec struct {
-	protocodec.Codec // handles all other messages
+	protocodec.Codec // encodes the responses
 
-	requestBuffers sync.Map // request → mem.Buffer
+	requestBuffers sync.Map // request → receivedRequest
 	responses      sync.Map // counted response → *inflight.Transfer
+}
+
+// receivedRequest describes the encoded form of a request.
+type receivedRequest struct {
+	buf      mem.Buffer
+	size     int
+	cost     cost
+	deferred bool // the request is not decoded yet
 }
 
 func newCodec() *codec { return &codec{} }
 
+// received describes a request that Unmarshal was called with. A cheap request that keeps no buffer has only a size.
+func (c *codec) received(req proto.Message) receivedRequest {
+	if r, ok := c.requestBuffers.Load(req); ok {
+		return r.(receivedRequest)
+	}
+	return receivedRequest{size: proto.Size(req)}
+}
+
 // release frees the buffer that a request aliases. The request's bytes must not be used afterward.
 func (c *codec) release(req any) {
-	if buf, ok := c.requestBuffers.LoadAndDelete(req); ok {
-		buf.(mem.Buffer).Free()
+	if r, ok := c.requestBuffers.LoadAndDelete(req); ok {
+		r.(receivedRequest).buf.Free()
 	}
 }
 
@@ -45,18 +66,45 @@ func (c *codec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 // Unmarshal implements encoding.CodecV2.
-func (c *codec) Unmarshal(data mem.BufferSlice, v any) error {
-	decode := decoderOf(v)
-	if decode == nil {
-		return c.Codec.Unmarshal(data, v)
+func (c *codec) Unmarshal(data mem.BufferSlice, v any) (err error) {
+	m, ok := v.(proto.Message)
+	if !ok {
+		return fmt.Errorf("decode %T: not a protobuf message", v)
 	}
-	buf := data.MaterializeToBuffer(protocodec.Pool{})
-	if err := decode(buf.ReadOnlyData()); err != nil {
-		buf.Free()
+	r := receivedRequest{buf: data.MaterializeToBuffer(protocodec.Pool{}), size: data.Len()}
+	r.cost, err = measure(r.buf.ReadOnlyData(), m)
+	r.deferred = r.cost.message >= decodecost.MinCountedBytes
+	keep := r.deferred
+	if err == nil && !r.deferred {
+		keep, err = decode(r.buf.ReadOnlyData(), m)
+	}
+	if err != nil {
+		r.buf.Free()
 		return fmt.Errorf("decode %T: %w", v, err)
 	}
-	c.requestBuffers.Store(v, buf)
+	if keep {
+		c.requestBuffers.Store(v, r)
+	} else {
+		r.buf.Free()
+	}
 	return nil
+}
+
+// decodeDeferred decodes a request that Unmarshal has left empty.
+func (c *codec) decodeDeferred(r receivedRequest, m proto.Message) error {
+	aliases, err := decode(r.buf.ReadOnlyData(), m)
+	if !aliases {
+		c.release(m)
+	}
+	return err
+}
+
+// decode decodes b into m, and reports whether m aliases b.
+func decode(b []byte, m proto.Message) (aliases bool, err error) {
+	if zeroCopy := decoderOf(m); zeroCopy != nil {
+		return true, zeroCopy(b)
+	}
+	return false, proto.Unmarshal(b, m)
 }
 
 // decoderOf returns the zero-copy decoder for a message that carries records, or nil for any other message.
@@ -66,8 +114,10 @@ func decoderOf(v any) func([]byte) error {
 		return func(b []byte) error { return decodeAppend(b, m) }
 	case *streamhousev1.ProduceRecordBatchesRequest:
 		return func(b []byte) error { return decodeRecordBatches(b, m) }
-	case *streamhousev1.ProduceBatchRequest:
-		return func(b []byte) error { return decodeBatch(b, m) }
+	case RecordList:
+		return func(b []byte) error { return decodeExceptRecords(b, m) }
+	case *streamhousev1.CommitTransactionRequest:
+		return func(b []byte) error { return decodeTransaction(b, m) }
 	case *streamhousev1.ProduceStreamRequest:
 		return func(b []byte) error { return decodeStream(b, m) }
 	default:
@@ -102,53 +152,39 @@ func decodeRecordBatches(b []byte, m *streamhousev1.ProduceRecordBatchesRequest)
 	})
 }
 
-func decodeBatch(b []byte, m *streamhousev1.ProduceBatchRequest) error {
+func decodeTransaction(b []byte, m *streamhousev1.CommitTransactionRequest) error {
 	return protocodec.DecodeFields(b, m, func(num protowire.Number, val []byte) (bool, error) {
-		if num != 3 { // records
+		if num != 2 { // writes
 			return false, nil
 		}
-		r := &streamhousev1.Record{}
-		m.Records = append(m.Records, r)
-		return true, protocodec.DecodeFields(val, r, func(num protowire.Number, val []byte) (bool, error) {
-			switch num {
-			case 1:
-				r.Key = val
-			case 2:
-				r.Value = val
-			default:
-				return false, nil
-			}
-			return true, nil
-		})
+		w := &streamhousev1.TransactionWrite{}
+		m.Writes = append(m.Writes, w)
+		return true, decodeExceptRecords(val, w)
 	})
 }
 
-// decodeStream decodes a stream request, which normally has a single write field. If the field is repeated,
-// decodeStream falls back to proto.Unmarshal to follow protobuf's merge rules.
+// errSeveralWrites rejects what no encoder sends. Protobuf would merge the writes, or drop all but the last.
+var errSeveralWrites = errors.New("the request has more than one write")
+
 func decodeStream(b []byte, m *streamhousev1.ProduceStreamRequest) error {
-	writes := 0
-	err := protocodec.DecodeFields(b, m, func(num protowire.Number, val []byte) (bool, error) {
+	return protocodec.DecodeFields(b, m, func(num protowire.Number, val []byte) (handled bool, err error) {
+		previous := m.GetWrite()
 		switch num {
 		case 2:
 			req := &streamhousev1.ProduceBatchRequest{}
-			m.Write = &streamhousev1.ProduceStreamRequest_Batch{Batch: req}
-			writes++
-			return true, decodeBatch(val, req)
+			m.Write, err = &streamhousev1.ProduceStreamRequest_Batch{Batch: req}, decodeExceptRecords(val, req)
 		case 3:
 			req := &streamhousev1.ProduceRecordBatchesRequest{}
-			m.Write = &streamhousev1.ProduceStreamRequest_RecordBatches{RecordBatches: req}
-			writes++
-			return true, decodeRecordBatches(val, req)
-		case 6: // conditional, which is copied
-			writes++
-			return false, nil
+			m.Write, err = &streamhousev1.ProduceStreamRequest_RecordBatches{RecordBatches: req}, decodeRecordBatches(val, req)
+		case 6:
+			req := &streamhousev1.ProduceConditionalRequest{}
+			m.Write, err = &streamhousev1.ProduceStreamRequest_Conditional{Conditional: req}, decodeExceptRecords(val, req)
 		default:
 			return false, nil
 		}
+		if previous != nil {
+			return true, errSeveralWrites
+		}
+		return true, err
 	})
-	if err == nil && writes > 1 {
-		proto.Reset(m)
-		return proto.Unmarshal(b, m)
-	}
-	return err
 }

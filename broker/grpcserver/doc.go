@@ -9,7 +9,7 @@
 // unless another is named.
 //
 //  1. The interceptor receives the same pointer that the codec's Unmarshal filled in. The codec uses it as the key of
-//     the request's buffer. See TestRequestBuffersAreReleased.
+//     the request's buffer, and the guard decodes an expensive request into it. See TestRequestBuffersAreReleased.
 //  2. A unary request is decoded inside the method handler, before the interceptors, and the decode function can fail
 //     after Unmarshal has succeeded (Server.wrapUnaryHandler and serverStream.RecvMsg). See
 //     TestRequestBuffersAreReleased, and TestUndecodableRequestsAreCounted in listener/grpc.

@@ -51,8 +51,8 @@ type Auth interface {
 type Config struct {
 	// Name is the logger's name, and Callers is the value of the callers label in the metrics.
 	Name, Callers string
-	// MaxInflightBytes limits the total size of requests in flight. The same limit applies separately to unread
-	// responses. The default is 64 MiB.
+	// MaxInflightBytes limits the total size of requests in flight. The same limit applies separately to what decoding
+	// them allocates, and to unread responses. The default is 64 MiB.
 	MaxInflightBytes int64
 	// MaxRequestBytes limits the size of a request or a stream message.
 	MaxRequestBytes int
@@ -74,6 +74,7 @@ const defaultMaxInflightBytes = 64 << 20
 type Guard struct {
 	cfg     Config
 	codec   *codec
+	decoded *inflight.Limiter
 	log     requestLog
 	serving atomic.Int64 // active RPCs, plus the active requests of produce streams
 
@@ -88,7 +89,7 @@ func NewGuard(cfg Config) *Guard {
 	}
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	g := &Guard{
-		cfg: cfg, codec: newCodec(), log: newRequestLog(log.With("logger", cfg.Name)),
+		cfg: cfg, codec: newCodec(), log: newRequestLog(log.With("logger", cfg.Name)), decoded: inflight.NewSoftLimiter(cfg.MaxInflightBytes),
 		Requests: inflight.NewLimiter(cfg.MaxInflightBytes), Responses: inflight.NewLimiter(cfg.MaxInflightBytes),
 	}
 	g.log.auth = cfg.Auth
@@ -115,7 +116,7 @@ func (g *Guard) Codec() grpc.ServerOption { return grpc.ForceServerCodecV2(g.cod
 
 // Service wraps a service so that a unary request's buffer is also released if the RPC fails before the interceptors
 // run. That happens when gRPC has decoded the request but then fails to read the end of the stream, for example because
-// the client canceled. Every service with write requests must be wrapped.
+// the client canceled. Every service whose requests contain messages or lists must be wrapped.
 func (g *Guard) Service(d grpc.ServiceDesc) *grpc.ServiceDesc {
 	d.Methods = slices.Clone(d.Methods)
 	for i := range d.Methods {
@@ -164,13 +165,12 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		g.log.finish(ctx, info.FullMethod, started, req, res, err)
 		err = g.status(ctx, err)
 	}()
-	defer g.codec.release(req)
+	var held reservation
+	defer func() { g.release(req, held) }()
 	defer RecoverPanic(&err)
-	n, err := g.admit(ctx, req)
-	if err != nil {
+	if held, err = g.admit(ctx, req, true); err != nil {
 		return nil, err
 	}
-	defer g.Requests.Release(n)
 	ctx, cancel := g.withDeadline(ctx, req)
 	defer cancel()
 	if !g.cfg.LargeResponses[info.FullMethod] {
@@ -184,13 +184,16 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	return res, g.CountResponse(response, res.(proto.Message))
 }
 
-// Stream is a grpc.StreamServerInterceptor. The stream's handler must call Admit for each message.
+// Stream is a grpc.StreamServerInterceptor. The handler of a produce stream must call Admit for each message.
 func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	if !idleStreams[info.FullMethod] {
 		g.serving.Add(1)
 		defer g.serving.Add(-1)
 	}
 	started := g.log.start(ss.Context())
+	if info.FullMethod != streamhousev1.StreamHouseService_ProduceStream_FullMethodName {
+		ss = admittingStream{ss, g}
+	}
 	single := &singleRequest{ServerStream: ss}
 	if !info.IsClientStream && g.cfg.Auth != nil {
 		ss = single
@@ -227,39 +230,6 @@ func (g *Guard) status(ctx context.Context, err error) error {
 	}
 	return ToStatus(err)
 }
-
-// admit checks a request's size and counts it as in flight. ctx must be the RPC's context. The caller releases the
-// bytes with Requests.Release.
-func (g *Guard) admit(ctx context.Context, req any) (bytes int, err error) {
-	m, ok := req.(proto.Message)
-	if !ok {
-		return 0, nil
-	}
-	n := proto.Size(m)
-	if n > g.cfg.MaxRequestBytes {
-		return 0, reason.TooLarge(reason.RequestTooLarge, "the request", n, g.cfg.MaxRequestBytes)
-	}
-	if !g.Requests.Admit(ctx, n) {
-		return 0, ErrRequestLimit
-	}
-	return n, nil
-}
-
-// Admit applies the limits of Unary to one message of a stream. The message may be served only if err is nil. The
-// caller must call release after it has responded, even if err is not nil.
-func (g *Guard) Admit(ctx context.Context, req proto.Message) (release func(), err error) {
-	g.serving.Add(1)
-	n, err := g.admit(ctx, req)
-	return func() {
-		g.serving.Add(-1)
-		g.codec.release(req)
-		g.Requests.Release(n)
-	}, err
-}
-
-// ErrRequestLimit means that a request was rejected because other requests have used up the in-flight limit.
-var ErrRequestLimit = reason.Sentinel(reason.TooManyInflightBytes,
-	"requests in flight on this node have reached the --max-inflight-bytes limit; nothing was written")
 
 // CountResponse counts a response with records toward the in-flight limit until the client has read it. It fails if the
 // limit leaves no capacity for the response.

@@ -68,6 +68,8 @@ type Config struct {
 	UploadConnections func() int
 	Scheduler         *upload.Scheduler
 	CommitDelay       *shard.CommitDelay
+	// AwaitClock is passed to each shard; see shard.Config. It may be nil.
+	AwaitClock func(ctx context.Context)
 	// Timeouts are the Raft timeouts of the shards.
 	Timeouts replica.Timeouts
 	shard.Settings
@@ -297,7 +299,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Fatal: h.cfg.Fatal, Reopen: func(error) { h.reopenLater(number, replicaID) }, RetainBytes: retainBytes, LogCacheBytes: max(settings.TailBytes, minLogCacheBytes),
 			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events, SuccessorRank: h.successorRank, Fitness: h.cfg.Fitness,
 		},
-		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
+		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics, AwaitClock: h.cfg.AwaitClock,
 		UploadConnections: h.cfg.UploadConnections, UploadMemory: h.uploads, Scheduler: h.cfg.Scheduler, CommitDelay: h.cfg.CommitDelay,
 		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,
 	}

@@ -20,6 +20,7 @@ const (
 // nothing else is in flight. It is safe for concurrent use.
 type Limiter struct {
 	maxBytes  int64
+	idleBytes int64 // up to this many bytes in flight, a message of any size is admitted
 	bytes     atomic.Int64
 	waiting   atomic.Int64 // messages waiting for capacity
 	arrived   atomic.Int64 // messages that are fully received but not yet admitted
@@ -38,6 +39,15 @@ type Limiter struct {
 // NewLimiter returns a Limiter with nothing in flight.
 func NewLimiter(maxBytes int64) *Limiter {
 	return &Limiter{maxBytes: maxBytes, released: make(chan struct{}), transfers: make(map[*Transfer]struct{})}
+}
+
+// NewSoftLimiter returns a Limiter that admits a message of any size until the limit is reached, and so exceeds the
+// limit by at most one message. It is for messages that can be much larger than the limit, which a busy Limiter would
+// never admit.
+func NewSoftLimiter(maxBytes int64) *Limiter {
+	l := NewLimiter(maxBytes)
+	l.idleBytes = maxBytes - 1
+	return l
 }
 
 // Bytes returns the number of bytes in flight.
@@ -103,7 +113,7 @@ func (l *Limiter) acquire(n int64, ended, closed <-chan struct{}) bool {
 }
 
 func (l *Limiter) tryAcquire(n int64) bool {
-	return (l.parent == nil || !l.parent.Full()) && l.tryAcquireUpTo(n, l.maxBytes, 0)
+	return (l.parent == nil || !l.parent.Full()) && l.tryAcquireUpTo(n, l.maxBytes, l.idleBytes)
 }
 
 // tryAcquireUpTo acquires n bytes if the total stays within limit, or if at most idle bytes are in flight.

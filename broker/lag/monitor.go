@@ -110,7 +110,7 @@ func (m *Monitor) sample(ctx context.Context) {
 		id := it.partition.ID
 		if _, ok := ends[id]; !ok {
 			if ends[id] = m.ends[id]; it.end >= 0 {
-				ends[id] = ends[id].add(nowMs, it.end)
+				ends[id] = ends[id].add(nowMs, it.withoutGaps(it.end))
 			}
 		}
 		if it.end >= 0 {
@@ -151,10 +151,15 @@ type item struct {
 	end       int64 // the high watermark, or -1 if the leader did not respond
 }
 
+// withoutGaps subtracts the offset gaps before an offset from it, so that the rates do not count them.
+func (it *item) withoutGaps(offset int64) int64 {
+	return min(offset, it.partition.CountOffsets(0, offset))
+}
+
 func (it *item) sample(nowMs int64, ends watermarks) sample {
 	p := it.group.Partitions[it.partition.ID]
 	return sample{
-		nowMs: nowMs, committed: p.Committed, committedMs: p.CommittedMs, lag: max(it.end-it.at.offset, 0),
+		nowMs: nowMs, committed: it.withoutGaps(p.Committed), committedMs: p.CommittedMs, lag: it.partition.CountOffsets(it.at.offset, it.end),
 		members: it.group.Members, hadMembers: it.group.HadMembers, ends: ends,
 	}
 }

@@ -82,8 +82,8 @@ func (m *Monitor) summarizeLocked(view *fsm.View, positions *group.Positions, no
 		}
 		one := TopicLag{Records: -1, Seconds: -1}
 		if t := g.tracks[id]; t != nil {
-			if t.end >= 0 {
-				one.Records = max(t.end-t.at.offset, 0)
+			if p, _ := view.Partition(id); t.end >= 0 {
+				one.Records = p.CountOffsets(t.at.offset, t.end)
 			}
 			if seconds, ok := t.seconds(t.at, nowMs); ok {
 				one.Seconds = seconds
@@ -196,7 +196,7 @@ func (m *Monitor) Report(ctx context.Context, shard uint32, name string) (Report
 		}
 		if it.end >= 0 {
 			// Only periodic samples extend the history, so that its size and order do not depend on requests.
-			s, h := it.sample(nowMs, slices.Clone(m.ends[it.partition.ID]).add(nowMs, it.end)), it.track.history.clone()
+			s, h := it.sample(nowMs, slices.Clone(m.ends[it.partition.ID]).add(nowMs, it.withoutGaps(it.end))), it.track.history.clone()
 			h.observe(s)
 			p.Trend = h.trend(s)
 		}

@@ -92,9 +92,10 @@ func (l *Locator) RefreshPartition(ctx context.Context, ref PartitionRef) (Parti
 	return l.Partition(ctx, ref.Topic.Name, ref.Partition.Number)
 }
 
-// TopicNotFound returns the error for a missing topic.
+// TopicNotFound returns the error for a missing topic. It truncates a name that is too long to exist, because a Kafka
+// request has the name once, and gets an error for each partition.
 func TopicNotFound(name string) *reason.Error {
-	return reason.New(reason.TopicNotFound, "topic %q does not exist", name).With("topic", name)
+	return reason.New(reason.TopicNotFound, "topic %.255q does not exist", name).With("topic", name)
 }
 
 // PartitionNotFound returns the error for a missing partition.

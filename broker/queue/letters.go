@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/locate"
@@ -15,8 +18,10 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/deadletter"
 	"github.com/streamhouse/streamhouse/internal/duetime"
+	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -33,10 +38,11 @@ func (s *Service) WriteDeadLetters(ctx context.Context, key share.Key, cfg group
 	if !ok {
 		return 0, locate.ErrUnknownPartition
 	}
-	to, err := letterPartition(view, key.Group, cfg.DeadLetterTopic, from.Partition.Number)
+	to, err := s.prepareLetterPartition(ctx, view, key.Group, cfg.DeadLetterTopic, from)
 	if err != nil {
 		return 0, err
 	}
+	cfg.CopyRecord = cfg.CopyRecord || cfg.DeadLetterTopic == ""
 	offsets := make([]int64, len(letters))
 	for i, l := range letters {
 		offsets[i] = l.Offset
@@ -75,6 +81,57 @@ func (s *Service) WriteDeadLetters(ctx context.Context, key share.Key, cfg group
 		return 0, fmt.Errorf("write to topic %q: %w", to.Topic.Name, err)
 	}
 	return len(records), nil
+}
+
+// prepareLetterPartition returns the partition for the letters of from, in the named topic or else in the automatic
+// one. The queue's redrive group must consume the topic before the first letter, because it counts the letters that are
+// deleted.
+func (s *Service) prepareLetterPartition(
+	ctx context.Context, view *fsm.View, queue, named string, from locate.PartitionRef,
+) (to locate.PartitionRef, err error) {
+	if named == "" {
+		to, err = s.automaticPartition(ctx, view, from.Topic)
+	} else {
+		to, err = letterPartition(view, queue, named, from.Partition.Number)
+	}
+	if err != nil {
+		return to, err
+	}
+	// A limit must not stop the letters. Retention keeps them all while the queue lacks the group.
+	if _, err := s.subscribeHelper(ctx, share.RedriveGroup(queue), to.Topic); err != nil && !hasReason(err, reason.GroupFull) {
+		return to, fmt.Errorf("add topic %q to the group for the queue's redrives: %w", to.Topic.Name, err)
+	}
+	return to, nil
+}
+
+// automaticPartition returns the only partition of a topic's automatic dead-letter topic, which it creates if
+// necessary.
+func (s *Service) automaticPartition(ctx context.Context, view *fsm.View, jobs *fsm.Topic) (locate.PartitionRef, error) {
+	name := fsm.LetterTopicName(jobs.Name)
+	if err := jobs.CheckNotMirrored(); err != nil { // The source may still create the topic, which the mirror then copies.
+		return locate.PartitionRef{}, fmt.Errorf("create topic %q: %w", name, err)
+	}
+	if fsm.ValidateName(name) != nil {
+		return locate.PartitionRef{}, fmt.Errorf("the name of topic %q is too long for an automatic dead-letter topic; set the queue's config %s",
+			jobs.Name, groupconfig.DeadLetterTopic)
+	}
+	if _, exists := view.Topic(name); !exists {
+		id := uuid.New()
+		create := &metav1.CreateTopic{Name: name, Uuid: id[:], Partitions: 1, TimeMs: clustertime.Now().UnixMilli()}
+		if _, err := s.cfg.Commands.Propose(ctx, fsm.NewCommand(create)); err != nil && !hasReason(err, reason.TopicExists) {
+			return locate.PartitionRef{}, fmt.Errorf("create topic %q: %w", name, err)
+		}
+		if err := s.meta.Barrier(ctx); err != nil {
+			return locate.PartitionRef{}, err
+		}
+		view = s.meta.View()
+	}
+	if t, ok := view.Topic(name); ok {
+		if ref, ok := partitionByNumber(view, t, 0); ok {
+			return ref, nil
+		}
+	}
+	return locate.PartitionRef{}, locate.TopicNotFound(name)
 }
 
 // letterPartition returns the partition for the dead letters of the partition with the given number.
@@ -123,8 +180,8 @@ func (s *Service) checkLetterSize(t *fsm.Topic, f *deadletter.Failure, letter *r
 
 func failureOf(queue string, from locate.PartitionRef, l share.Letter, original *record.Record) *deadletter.Failure {
 	f := &deadletter.Failure{
-		Origin:     deadletter.Origin{Queue: queue, Topic: from.Topic.Name, Partition: from.Partition.Number, Offset: l.Offset},
-		Partitions: from.Topic.NumPartitions(), Deliveries: l.Deliveries, Original: consumedRecord(original),
+		Origin:  deadletter.Origin{Queue: queue, Topic: from.Topic.Name, Partition: from.Partition.Number, Offset: l.Offset},
+		TopicID: from.Topic.UUID, Partitions: from.Topic.NumPartitions(), Deliveries: l.Deliveries, Original: consumedRecord(original),
 	}
 	dueTime := dueTimeOf(f.Original)
 	switch l.Cause {

@@ -26,7 +26,7 @@ const (
 	countReadBytes   = 1 << 20
 	countConcurrency = 8
 	// maxTalliedJobs limits the jobs in all tallies of a node. A tally itself counts as tallyCost jobs.
-	maxTalliedJobs = 500_000
+	maxTalliedJobs = 200_000
 	tallyCost      = 10
 )
 
@@ -85,21 +85,32 @@ func (c *tallies) put(key share.Key, t *tally) {
 	c.byKey[key] = t
 }
 
-// CountLetters returns how many jobs of a queue have a letter in a topic that no redrive has covered. If known is false, a
-// leader is unavailable or the letters are too many, and a later call continues the work. It checks no permission to read.
-func (s *Service) CountLetters(ctx context.Context, view *fsm.View, queue string, topic *fsm.Topic) (n int64, known bool) {
+// CountLetters returns how many jobs of a queue have a letter in some topics that no redrive has covered. If known is
+// false, a leader is unavailable or the letters take long to read, and a later call continues the work. It checks no
+// permission.
+func (s *Service) CountLetters(ctx context.Context, view *fsm.View, queue string, topics ...*fsm.Topic) (n int64, known bool) {
+	var budget countBudget
+	for _, t := range topics {
+		more, known := s.countTopic(ctx, view, queue, t, &budget)
+		if n += more; !known {
+			return n, false
+		}
+	}
+	return n, true
+}
+
+func (s *Service) countTopic(ctx context.Context, view *fsm.View, queue string, topic *fsm.Topic, budget *countBudget) (int64, bool) {
 	ranges, err := s.findUncovered(ctx, view, queue, topic)
 	if err != nil {
 		return 0, false
 	}
 	var total atomic.Int64
-	var budget countBudget
 	var eg errgroup.Group
 	eg.SetLimit(countConcurrency)
 	for i, u := range ranges {
 		p, _ := view.Partition(topic.PartitionIDs[i])
 		eg.Go(func() error {
-			n, err := s.countPartition(ctx, queue, p, u, &budget)
+			n, err := s.countPartition(ctx, queue, p, u, budget)
 			total.Add(n)
 			return err
 		})
@@ -165,8 +176,8 @@ func (s *Service) countPartition(ctx context.Context, queue string, p *fsm.Parti
 			return 0, err
 		}
 	}
-	if t.overflowed {
-		return 0, errCountUnknown
+	if t.overflowed { // The offsets are an upper limit, which is exact for the automatic topic of a single queue.
+		return u.settled.CountMissing(u.start, u.end), nil
 	}
 	if len(u.settled) == 0 {
 		return int64(len(t.last)), nil

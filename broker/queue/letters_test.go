@@ -3,6 +3,7 @@ package queue
 
 import (
 	"bytes"
+	"encoding/hex"
 	"maps"
 	"strconv"
 	"strings"
@@ -75,6 +76,7 @@ func TestLettersHaveKafkasHeaders(t *testing.T) {
 				{Key: "__dlq.errors.delivery.count", Value: []byte(strconv.Itoa(i + 1))},
 				{Key: "__dlq.errors.message", Value: []byte(message)},
 				{Key: "__dlq.original.id", Value: []byte(deadletter.ID(consumedRecord(&f.recordsOf(f.ids[1])[i])))},
+				{Key: "__dlq.original.topic.id", Value: []byte(hex.EncodeToString(f.jobs.UUID[:]))},
 				{Key: "__dlq.original.state", Value: []byte("omitted")},
 			}}, letters[i])
 		}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 var fromLogStart = map[string]string{groupconfig.AutoOffsetReset: "earliest"}
@@ -78,7 +78,7 @@ func (s *Service) memberStartOffsets(ctx context.Context, view *fsm.View, name s
 	offsets, err := s.StartOffsets(ctx, config, t)
 	for _, o := range offsets {
 		if p, ok := view.Partition(o.GetPartitionId()); ok && o.GetOffset() > p.LogStart && view.FeatureLevel() >= fsm.FeatureLevelQueueAccounting {
-			o.Drops = fsm.ShareDrops{Skipped: o.GetOffset() - p.LogStart, LastMs: time.Now().UnixMilli()}.Proto()
+			o.Drops = fsm.ShareDrops{Skipped: p.CountOffsets(p.LogStart, o.GetOffset()), LastMs: clustertime.Now().UnixMilli()}.Proto()
 		}
 	}
 	return offsets, err

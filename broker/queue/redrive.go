@@ -23,16 +23,15 @@ import (
 	"github.com/streamhouse/streamhouse/shard/share"
 )
 
-// A redrive consumes the dead-letter topic through a helper queue: it locks letters, delivers their jobs again, and then
-// accepts the letters. The locks keep concurrent redrives from covering the same letter. If a node fails between the last
-// two steps, the locks expire and a job is delivered twice, but none is skipped.
+// A redrive consumes the dead-letter topics through a helper queue: it locks letters, delivers their jobs again, and
+// then accepts the letters. The locks keep concurrent redrives from covering the same letter. If a node fails between
+// the last two steps, the locks expire and a job is delivered twice, but none is skipped.
 //
 // The redrive is complete when the helper's start offsets have reached the ends that its first request saw. Without those
 // ends, a record that fails again at once would keep it running.
 //
 // A letter whose job cannot be delivered stays locked until the request ends, so that the request reaches the letters behind
-// it. Once only such letters remain, the redrive counts them and succeeds, and a later one tries them again. It fails
-// with the cause instead if the caller has asked for that, or if they are so many that it cannot reach the others.
+// it. Once only such letters remain, the redrive fails with the cause, and a later one tries them again.
 
 const (
 	// redrivePageLetters and redrivePageTime limit one request.
@@ -64,8 +63,8 @@ type redrive struct {
 	res           *streamhousev1.RedriveQueueResponse
 	ordered       bool
 	delays        bool
-	// skip, strict and allowIncomplete are the options of the request.
-	skip, strict, allowIncomplete bool
+	// skip and allowIncomplete are the options of the request.
+	skip, allowIncomplete bool
 	// seen has the jobs that the request has covered.
 	seen map[deadletter.Job]bool
 	// copiedKeys has the keys of which the redrive has written a job to the end of a partition. heldKeys has those with a
@@ -78,19 +77,13 @@ type redrive struct {
 	// held has the locks that still have letters, by partition id. obstacle says why the first such letter must wait.
 	held     map[uint64][]*nodev1.LockedRecords
 	obstacle error
-	// waiting has the jobs of those letters, and says whether each counts as deleted.
-	waiting map[deadletter.Job]bool
-	// denied is set if the caller may not read a topic of the queue, which fails even a redrive that is not strict.
-	denied bool
-	// unreached is set if the helper has letters below the ends that no request holds.
-	unreached bool
 }
 
 // Redrive delivers the jobs of some of a queue's dead letters again. The caller needs the permission to read the queue, its
 // dead-letter topic and the topics of the jobs, and to write to a topic that gets a copy.
 func (s *Service) Redrive(ctx context.Context, req *streamhousev1.RedriveQueueRequest) (*streamhousev1.RedriveQueueResponse, error) {
 	name := req.GetName()
-	topic, err := s.findLetters(ctx, name)
+	topics, trashed, err := s.findLetters(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -98,18 +91,22 @@ func (s *Service) Redrive(ctx context.Context, req *streamhousev1.RedriveQueueRe
 		s: s, queue: name, helper: share.RedriveGroup(name), res: &streamhousev1.RedriveQueueResponse{}, ordered: s.Config(name).OrderByKey,
 		seen: make(map[deadletter.Job]bool), copiedKeys: keySet{}, heldKeys: keySet{}, held: make(map[uint64][]*nodev1.LockedRecords),
 		unsettledCopies: make(map[uint64]keySet), nextLetter: make(map[uint64]int64), delays: s.Config(name).Delay,
-		skip: req.GetSkipUndeliverable(), strict: req.GetStrict(), allowIncomplete: req.GetAllowIncomplete(),
-		waiting: make(map[deadletter.Job]bool),
+		skip: req.GetSkipUndeliverable(), allowIncomplete: req.GetAllowIncomplete(),
 	}
-	if err := r.resume(topic, req.GetPageToken()); err != nil {
+	if err := r.resume(topics, req.GetPageToken()); err != nil {
 		return nil, err
 	}
-	if r.view, err = s.subscribeHelper(ctx, r.helper, topic); err != nil {
+	if r.view, err = s.subscribeHelper(ctx, r.helper, topics...); err != nil {
 		return nil, err
 	}
 	err = r.run(ctx)
 	for _, id := range slices.Sorted(maps.Keys(r.held)) {
 		s.refund(ctx, r.helper, r.held[id]...)
+	}
+	if err == nil && len(r.ends) == 0 && trashed != nil && !r.skip {
+		if err = errInTrash(trashed); len(topics) > 0 { // A token with this end covers nothing more.
+			r.ends = []redriveEnd{{topics[0].PartitionIDs[0], 0}}
+		}
 	}
 	// An error would hide the counts. If its cause persists, the next request reports it.
 	if err = cmp.Or(err, r.obstacle); err != nil && r.covered() == 0 {
@@ -134,40 +131,59 @@ func (r *redrive) nextToken() string {
 	return tokensOf(r.queue).encode(kind, numbers...)
 }
 
-// findLetters authorizes a redrive, and returns the queue's dead-letter topic.
-func (s *Service) findLetters(ctx context.Context, name string) (*fsm.Topic, error) {
+// findLetters authorizes a redrive, and returns the topics with the queue's letters. trashed is a deleted topic of the
+// queue whose automatic letters may still wait, or nil.
+func (s *Service) findLetters(ctx context.Context, name string) (topics []*fsm.Topic, trashed *fsm.Topic, err error) {
 	if err := s.mayConsume(ctx, "name", name); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := s.meta.Barrier(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if _, _, err := s.Find(ctx, name); err != nil {
-		return nil, err
+	view, g, err := s.Find(ctx, name)
+	if err != nil {
+		return nil, nil, err
 	}
-	topic := s.Config(name).DeadLetterTopic
-	if topic == "" {
-		return nil, reason.Invalid("name", "queue %.64q has no dead-letter topic; set its config %s", name, groupconfig.DeadLetterTopic)
+	config := s.Config(name)
+	if config.DeadLetterTopic != "" {
+		if _, err := s.locator.FindTopic(ctx, access.Read, config.DeadLetterTopic); err != nil {
+			return nil, nil, err
+		}
 	}
-	return s.locator.FindTopic(ctx, access.Read, topic)
+	topics, trashed = groupconfig.LetterTopics(view, g), topicWithTrashedLetters(view, g)
+	if len(topics) == 0 && trashed == nil && !config.WritesLetters(view) {
+		return nil, nil, reason.Invalid("name", "queue %.64q has no dead-letter topic; set its config %s", name, groupconfig.DeadLetterTopic)
+	}
+	for _, t := range append(slices.Clip(topics), trashed) {
+		if t != nil && t.Name != config.DeadLetterTopic {
+			if err := s.auth.Authorize(ctx, access.Read, access.Topic(t.Name)); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+	return topics, trashed, nil
 }
 
 // resume is the inverse of nextToken. An empty token starts a redrive.
-func (r *redrive) resume(topic *fsm.Topic, token string) error {
+func (r *redrive) resume(topics []*fsm.Topic, token string) error {
+	var ids []uint64
+	for _, t := range topics {
+		ids = append(ids, t.PartitionIDs...)
+	}
 	if token == "" {
-		for _, id := range topic.PartitionIDs {
+		for _, id := range ids {
 			r.ends = append(r.ends, redriveEnd{id, unknownEnd})
 		}
 		return nil
 	}
-	numbers, ids := tokensOf(r.queue).decode(kindRedrive, token, maxTokenBytes), topic.PartitionIDs
+	numbers := tokensOf(r.queue).decode(kindRedrive, token, maxTokenBytes)
 	if n := tokensOf(r.queue).decode(kindOrderedRedrive, token, maxTokenBytes); len(n) > 0 && n[0] < uint64(len(n)) {
 		for _, key := range n[1 : 1+n[0]] {
 			r.copiedKeys[key] = true
 		}
 		numbers = n[1+n[0]:]
 	}
-	invalid := reason.Invalid("page_token", "does not belong to a redrive of this queue from topic %q", topic.Name)
+	invalid := reason.Invalid("page_token", "does not belong to a redrive of this queue from its dead-letter topics")
 	if len(numbers) == 0 || len(numbers)%2 != 0 {
 		return invalid
 	}
@@ -181,17 +197,23 @@ func (r *redrive) resume(topic *fsm.Topic, token string) error {
 	return nil
 }
 
-// subscribeHelper returns a view in which the helper queue consumes the topic. The helper keeps earlier dead-letter
-// topics, so that a queue can return to one without redriving it again.
-func (s *Service) subscribeHelper(ctx context.Context, helper string, topic *fsm.Topic) (*fsm.View, error) {
-	view := s.meta.View()
-	if g, ok := view.ShareGroup(helper); ok && g.HasTopic(topic.UUID) {
+// subscribeHelper returns a view in which the helper queue consumes the topics. The helper keeps earlier dead-letter
+// topics, so that their letters are still redriven, and only once.
+func (s *Service) subscribeHelper(ctx context.Context, helper string, topics ...*fsm.Topic) (*fsm.View, error) {
+	view, cmd := s.meta.View(), &metav1.ChangeShareGroup{Group: helper}
+	g, exists := view.ShareGroup(helper)
+	for _, t := range topics {
+		if exists && g.HasTopic(t.UUID) {
+			continue
+		}
+		for p := range locate.PartitionsOf(view, t.PartitionIDs) {
+			cmd.Subscribe = append(cmd.Subscribe, &metav1.ShareOffset{PartitionId: p.ID, Offset: p.LogStart})
+		}
+	}
+	if len(cmd.GetSubscribe()) == 0 {
 		return view, nil
 	}
-	cmd := &metav1.ChangeShareGroup{Group: helper, Id: rand.Uint64() | 1}
-	for p := range locate.PartitionsOf(view, topic.PartitionIDs) {
-		cmd.Subscribe = append(cmd.Subscribe, &metav1.ShareOffset{PartitionId: p.ID, Offset: p.LogStart})
-	}
+	cmd.Id = rand.Uint64() | 1
 	if _, err := s.cfg.Commands.Propose(ctx, fsm.NewCommand(cmd)); err != nil {
 		return nil, err
 	}
@@ -223,29 +245,12 @@ func (r *redrive) run(ctx context.Context) error {
 		}
 		if err = r.dropFinished(ctx); err == nil && len(r.ends) > 0 && !advanced {
 			if r.obstacle != nil {
-				r.finishDespiteWaiting()
 				break
 			}
 			err = pause.For(ctx, retryDelay) // Another redrive holds the remaining letters.
 		}
 	}
 	return err
-}
-
-// finishDespiteWaiting completes a redrive that can cover no more letters, unless it must fail.
-func (r *redrive) finishDespiteWaiting() {
-	if r.strict || r.denied || r.unreached {
-		return
-	}
-	for _, gone := range r.waiting {
-		if gone {
-			r.res.Deleted++
-		} else {
-			r.res.Skipped++
-		}
-	}
-	r.res.Waiting, r.res.WaitingCause = int64(len(r.waiting)), r.obstacle.Error()
-	r.ends, r.obstacle = nil, nil
 }
 
 // dropFinished asks the leaders for the helper's progress, and for the ends that are still unknown.
@@ -255,15 +260,12 @@ func (r *redrive) dropFinished(ctx context.Context) error {
 		keys[i] = share.Key{Group: r.helper, PartitionID: end.partitionID}
 	}
 	var unfinished []redriveEnd
-	r.unreached = false
 	for i, p := range r.s.router.QueuePartitions(ctx, r.view, keys) {
 		if p.GetUnavailable() {
 			return reason.New(reason.NoLeader, "partition %d of the dead-letter topic %q is unavailable", p.GetPartition(), p.GetTopic())
 		}
 		if end := min(r.ends[i].offset, p.GetEndOffset()); p.GetStartOffset() < end {
-			id, counts := r.ends[i].partitionID, p.GetCounts()
-			unfinished = append(unfinished, redriveEnd{id, end})
-			r.unreached = r.unreached || r.nextLetter[id] < end && counts.GetReady()+counts.GetBlocked() > 0
+			unfinished = append(unfinished, redriveEnd{r.ends[i].partitionID, end})
 		}
 	}
 	r.ends = unfinished
@@ -276,22 +278,10 @@ func (r *redrive) coverNext(ctx context.Context, end redriveEnd) (found bool, er
 	if !ok {
 		return false, locate.ErrUnknownPartition
 	}
-	start, _ := r.view.ShareStart(r.helper, p.ID)
-	var locks []*nodev1.LockedRecords
-	lockCtx, cancel := context.WithTimeout(ctx, 2*lockTimeout)
-	defer cancel()
-	err = r.s.router.OnLeader(lockCtx, routing.ReadOf(p, lockTimeout), func(ctx context.Context, t routing.Target) (err error) {
-		locks, err = r.s.lockAt(ctx, t, &nodev1.LockRecordsRequest{
-			From:   &nodev1.SharePartitions{Shard: t.Shard, Queue: r.helper, PartitionIds: []uint64{p.ID}, Generation: start.Generation},
-			Worker: "redrive", MaxRecords: int32(min(redriveLockLetters, redrivePageLetters-r.covered())), MaxBytes: defaultReceiveBytes,
-			ReadTimeoutMs: redrivePageTime.Milliseconds(),
-		})
-		return err
-	})
-	if len(locks) == 0 {
+	lock, err := r.s.lockLetters(ctx, r.view, r.helper, p, min(redriveLockLetters, redrivePageLetters-r.covered()))
+	if lock == nil {
 		return false, err
 	}
-	lock := locks[0]
 	beyondEnd := lock.GetRecords()[0].GetOffset() >= end.offset
 	if beyondEnd {
 		r.nextLetter[p.ID] = end.offset
@@ -310,6 +300,27 @@ func (r *redrive) coverNext(ctx context.Context, end redriveEnd) (found bool, er
 		r.held[p.ID] = append(r.held[p.ID], &nodev1.LockedRecords{Lock: lock.GetLock()})
 	}
 	return true, err
+}
+
+// lockLetters locks up to n letters of a partition in a helper queue. It returns nil if none is available.
+func (s *Service) lockLetters(
+	ctx context.Context, view *fsm.View, helper string, p *fsm.Partition, n int64,
+) (*nodev1.LockedRecords, error) {
+	start, _ := view.ShareStart(helper, p.ID)
+	var locks []*nodev1.LockedRecords
+	ctx, cancel := context.WithTimeout(ctx, 2*lockTimeout)
+	defer cancel()
+	err := s.router.OnLeader(ctx, routing.ReadOf(p, lockTimeout), func(ctx context.Context, t routing.Target) (err error) {
+		locks, err = s.lockAt(ctx, t, &nodev1.LockRecordsRequest{
+			From:   &nodev1.SharePartitions{Shard: t.Shard, Queue: helper, PartitionIds: []uint64{p.ID}, Generation: start.Generation},
+			Worker: "redrive", MaxRecords: int32(n), MaxBytes: defaultReceiveBytes, ReadTimeoutMs: redrivePageTime.Milliseconds(),
+		})
+		return err
+	})
+	if len(locks) == 0 {
+		return nil, err
+	}
+	return locks[0], nil
 }
 
 // overtakes reports whether another redrive may hold earlier letters than those of a lock.

@@ -156,15 +156,15 @@ func TestRedriveComparesLettersWithoutAnIdentity(t *testing.T) {
 			}
 			f.storeRecords(dead, l)
 		}
-		res := f.redriveLeniently()
-		require.Equal(t, []int64{2, 3, 1}, []int64{res.GetRequeued(), res.GetDeleted(), res.GetWaiting()})
-		require.Regexp(t, "offset 1 .*lacks the headers.*--allow-incomplete", res.GetWaitingCause())
-		require.Equal(t, []int64{0, 3}, offsetsOf(f.drain()))
-		require.ErrorContains(t, errorOf(f.redrivePage("")), "lacks the headers")
-
-		res, err := f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "q", AllowIncomplete: true})
+		res, err := f.redrivePage("")
 		require.NoError(t, err)
-		require.Equal(t, []int64{1, 0}, []int64{res.GetCopied(), res.GetWaiting()})
+		require.Equal(t, []int64{2, 2}, []int64{res.GetRequeued(), res.GetDeleted()})
+		require.Regexp(t, "offset 1 .*lacks the headers.*--allow-incomplete", errorOf(f.redrivePage(res.GetNextPageToken())))
+		require.Equal(t, []int64{0, 3}, offsetsOf(f.drain()))
+
+		res, err = f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "q", AllowIncomplete: true})
+		require.NoError(t, err)
+		require.EqualValues(t, 1, res.GetCopied())
 		require.Equal(t, []int64{5}, offsetsOf(f.drain()))
 		require.Equal(t, "lost", string(f.recordsOf(f.ids[0])[5].Value))
 	})
@@ -181,7 +181,8 @@ func TestRedriveKeepsTheOrderOfAKey(t *testing.T) {
 				f.rejectAll()
 				f.deleteBefore(f.ids[0], 1)
 				f.Shards[0].Set(func() { clear(f.Shards[0].LocalLogStart) }) // The upload has truncated all partitions of the shard.
-				f.storeMany(dead, between)
+				unusable := record.Record{Headers: []record.Header{{Key: deadletter.HeaderQueue, Value: []byte("q")}}}
+				f.storeRecords(dead, slices.Repeat([]record.Record{unusable}, between)...)
 				f.storeRecords(f.ids[0], keyed("a", "a2"), keyed("b", "b1"), keyed("a", "a3"), keyed("b", "b2"))
 				f.settleInTurn(reject)
 				first, err := f.redrivePage("")
@@ -357,7 +358,7 @@ func TestCountHasOnlyTheJobsOfTheQueue(t *testing.T) {
 		f.storeRecords(dead[0], letterOf(origin{"other", "jobs", 0, 0}), record.Record{Value: []byte("no letter")})
 		f.Script(t, dead[1], "7 c7")
 		require.EqualValues(t, 4, f.waitingLetters())
-		require.Equal(t, redriven{requeued: 4, skipped: 4}, f.redriveFrom(""))
+		require.Equal(t, redriven{requeued: 4, skipped: 1}, f.redriveFrom(""))
 		require.Zero(t, f.waitingLetters())
 		f.rejectAll()
 		require.EqualValues(t, 4, f.waitingLetters())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/fetch"
@@ -18,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/deadletter"
 	"github.com/streamhouse/streamhouse/internal/duetime"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -34,6 +36,8 @@ import (
 const maxClockSkew = time.Minute
 
 const runNowAdvice = "run it now by setting `streamhouse queue alter --delays=false` for the redrive"
+
+var errMalformedDueTime = reason.Invalid("allow_incomplete", "its due time is malformed; to run it now, redrive with --allow-incomplete")
 
 // outcome says what a redrive has done with a letter.
 type outcome int
@@ -54,8 +58,10 @@ type job struct {
 	letters []int64
 	// found is set if the original is still at its offset, and wasCopied if an earlier redrive has written it there.
 	found, wasCopied bool
-	// unconsumed is set if the topic exists, but the queue does not consume it.
-	unconsumed bool
+	// malformed is set if the job has a due time that cannot be read.
+	malformed bool
+	// erasure is that of the letter's topic.
+	erasure *metav1.LetterErasure
 	// keyHash is the XXH64 of the key, if keyed is set.
 	keyHash uint64
 	keyed   bool
@@ -77,6 +83,7 @@ func (r *redrive) cover(ctx context.Context, lock *nodev1.LockedRecords, end int
 		return err
 	}
 	jobs, done := r.parseLetters(lock.GetRecords(), end)
+	attachAutomatic(view, lock.GetLock().GetPartitionId(), jobs)
 	for rest := jobs; len(rest) > 0 && err == nil; {
 		var next []*job
 		next, rest = splitByPartition(rest)
@@ -87,13 +94,12 @@ func (r *redrive) cover(ctx context.Context, lock *nodev1.LockedRecords, end int
 	var counts [deleted + 1]int64
 	for _, j := range jobs {
 		if j.outcome == waiting {
-			r.waiting[j.id] = !j.found && !j.unconsumed
 			continue
 		}
 		counts[j.outcome]++
 		done, r.seen[j.id] = append(done, j.letters...), true
 	}
-	if err := r.accept(ctx, lock.GetLock(), done); err != nil {
+	if err := r.s.settleLetters(ctx, r.helper, lock.GetLock(), streamhousev1.SettleAction_SETTLE_ACTION_ACCEPT, done); err != nil {
 		return err
 	}
 	r.res.Requeued += counts[requeued] + counts[copied]
@@ -117,7 +123,8 @@ func (r *redrive) parseLetters(records []*streamhousev1.ConsumedRecord, end int6
 			continue
 		}
 		if byID[id] == nil {
-			j := &job{Letter: l, id: id, dueMs: dueMsOf(l.Copy)}
+			j := &job{Letter: l, id: id}
+			j.setDueTime(l.Copy)
 			j.setKey(l.Copy.GetKey())
 			byID[id], jobs = j, append(jobs, j)
 		}
@@ -133,7 +140,7 @@ func splitByPartition(jobs []*job) (same, others []*job) {
 		if j.Topic == jobs[0].Topic && j.Partitions != jobs[0].Partitions {
 			return same, append(others, jobs[i:]...)
 		}
-		if j.Topic == jobs[0].Topic && j.Partition == jobs[0].Partition {
+		if j.Topic == jobs[0].Topic && j.TopicID == jobs[0].TopicID && j.Partition == jobs[0].Partition {
 			same = append(same, j)
 		} else {
 			others = append(others, j)
@@ -162,7 +169,16 @@ func (r *redrive) hold(j *job, cause error) {
 
 // deliver sets the outcomes of jobs whose letters name the same partition.
 func (r *redrive) deliver(ctx context.Context, view *fsm.View, g *fsm.ShareGroup, jobs []*job) error {
-	t, exists := view.Topic(jobs[0].Topic)
+	t, err := r.s.topicOf(ctx, view, g, jobs[0])
+	if err != nil {
+		return err
+	}
+	exists := t != nil
+	if exists {
+		for _, j := range jobs {
+			j.Topic = t.Name
+		}
+	}
 	denied := r.s.auth.Authorize(ctx, access.Read, access.Topic(jobs[0].Topic))
 	consumed := exists && g.HasTopic(t.UUID)
 	if denied == nil && consumed {
@@ -170,14 +186,13 @@ func (r *redrive) deliver(ctx context.Context, view *fsm.View, g *fsm.ShareGroup
 		return cmp.Or(r.deliverTo(ctx, view, g, t, checked), err)
 	}
 	for _, j := range jobs {
-		switch j.unconsumed = exists && !consumed; {
-		case j.Copy == nil && (!exists || isRecreated(view, t, j)):
-			j.outcome = deleted
-		case !exists && !r.strict && !r.skip: // The deletion of a topic discards its other jobs too.
+		switch {
+		case j.Copy == nil && (!exists || !t.Trashed() && isRecreated(view, t, j)):
 			j.outcome = deleted
 		case denied != nil:
-			r.denied = r.denied || consumed
 			r.hold(j, denied)
+		case exists && t.Trashed():
+			r.hold(j, errInTrash(t))
 		case !exists:
 			r.hold(j, reason.New(reason.TopicNotFound, "the topic does not exist; create it, and add it with `streamhouse queue alter --add-topic`"))
 		default:
@@ -229,7 +244,8 @@ func (s *Service) findOriginals(ctx context.Context, view *fsm.View, t *fsm.Topi
 			for _, j := range unread[offsets[i]] {
 				if j.found = stored != nil && isOriginal(view, ref, j, original); j.found {
 					j.setKey(stored.Key)
-					j.wasCopied, j.dueMs = isCopyFor(j.Queue, stored), dueMsOf(original)
+					j.setDueTime(original)
+					j.wasCopied = isCopyFor(j.Queue, stored)
 				}
 			}
 			delete(unread, offsets[i])
@@ -242,12 +258,12 @@ func (s *Service) findOriginals(ctx context.Context, view *fsm.View, t *fsm.Topi
 	return jobs[:n], err
 }
 
-// dueMsOf returns 0 unless a record has a well-formed due time.
-func dueMsOf(r *streamhousev1.ConsumedRecord) int64 {
-	if ms, ok := duetime.Parse(dueTimeOf(r), time.Now().UnixMilli()); ok {
-		return ms
+// setDueTime leaves dueMs at 0 unless the record, which may be nil, has a well-formed due time.
+func (j *job) setDueTime(r *streamhousev1.ConsumedRecord) {
+	ms, ok := duetime.Parse(dueTimeOf(r), clustertime.Now().UnixMilli())
+	if j.dueMs, j.malformed = 0, !ok; ok {
+		j.dueMs = ms
 	}
-	return 0
 }
 
 // isOriginal reports whether the record at the offset of a letter is its original. A letter without an identity must also be
@@ -265,7 +281,7 @@ func isOriginal(view *fsm.View, ref locate.PartitionRef, j *job, r *streamhousev
 func (r *redrive) deliverTo(ctx context.Context, view *fsm.View, g *fsm.ShareGroup, t *fsm.Topic, jobs []*job) error {
 	var inPlace, toCopy []*job
 	cannotCopy := sync.OnceValue(func() error { return r.authorizeCopies(ctx, view, t) })
-	nowMs, limitMs := time.Now().UnixMilli(), t.EffectiveConfig().WaitingRetentionMs()
+	nowMs, limitMs := clustertime.Now().UnixMilli(), t.EffectiveConfig().WaitingRetentionMs()
 	for _, j := range jobs {
 		follows, err := r.mustFollow(ctx, view, g, t, j)
 		early := r.delays && j.dueMs > nowMs // A requeued record would be available at once, but a copy is scheduled.
@@ -275,10 +291,12 @@ func (r *redrive) deliverTo(ctx context.Context, view *fsm.View, g *fsm.ShareGro
 		case r.heldKeys.has(j):
 		case !j.found && j.Copy == nil && t.Mirrored(): // The mirror may still bring the original.
 			r.hold(j, t.CheckNotMirrored())
-		case !j.found && j.Copy == nil:
+		case !j.found && j.Copy == nil, !j.found && wasErased(j.erasure, &j.Letter):
 			j.outcome = deleted
 		case r.lacksHeaders(j):
 			r.hold(j, errIncompleteCopy)
+		case r.delays && j.malformed && !r.allowIncomplete:
+			r.hold(j, errMalformedDueTime)
 		case j.found && !follows && !early:
 			inPlace = append(inPlace, j)
 		case early && limitMs != fsm.Unlimited && j.dueMs-nowMs > limitMs:
@@ -348,19 +366,20 @@ func (r *redrive) requeue(ctx context.Context, view *fsm.View, t *fsm.Topic, job
 	return gone, nil
 }
 
-// accept settles letters in the helper queue, even if ctx is done.
-func (r *redrive) accept(ctx context.Context, lock *nodev1.RecordLock, offsets []int64) error {
+// settleLetters settles letters in a helper queue, even if ctx is done.
+func (s *Service) settleLetters(
+	ctx context.Context, helper string, lock *nodev1.RecordLock, action streamhousev1.SettleAction, offsets []int64,
+) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxSettleTimeout)
 	defer cancel()
 	open := make([]*settlement, len(offsets))
 	for i, offset := range offsets {
 		open[i] = &settlement{RecordSettlement: &nodev1.RecordSettlement{
-			PartitionId: lock.GetPartitionId(), Generation: lock.GetGeneration(), LockId: lock.GetId(), Offset: offset,
-			Action: streamhousev1.SettleAction_SETTLE_ACTION_ACCEPT,
+			PartitionId: lock.GetPartitionId(), Generation: lock.GetGeneration(), LockId: lock.GetId(), Offset: offset, Action: action,
 		}}
 	}
 	for {
-		r.s.settle(ctx, r.helper, open)
+		s.settle(ctx, helper, open)
 		open = slices.DeleteFunc(open, func(st *settlement) bool { return st.err() == nil || hasReason(st.err(), reason.AlreadySettled) })
 		if len(open) == 0 {
 			return nil

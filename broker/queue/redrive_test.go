@@ -25,9 +25,8 @@ import (
 
 type redriven struct{ requeued, skipped, deleted int64 }
 
-// redrivePage sends a strict request, so that a letter that waits is an error.
 func (f *fixture) redrivePage(token string) (*streamhousev1.RedriveQueueResponse, error) {
-	return f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "q", PageToken: token, Strict: true})
+	return f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "q", PageToken: token})
 }
 
 // redriveFrom runs a redrive to its end. It may be called on any goroutine.
@@ -77,12 +76,12 @@ func TestRedriveCoversEachLetterOnce(t *testing.T) {
 func TestRedriveEndsWithTheLettersOfItsFirstRequest(t *testing.T) {
 	remotely(t, func(t *testing.T, f *fixture) {
 		dead := f.killRecords(1)
-		f.storeMany(dead[0], redrivePageLetters+5)
+		f.storeRecords(dead[0], slices.Repeat(f.recordsOf(dead[0]), redrivePageLetters+6)...)
 		first, err := f.redrivePage("")
 		require.NoError(t, err)
 		require.EqualValues(t, redrivePageLetters, first.GetRequeued()+first.GetSkipped())
 		f.rejectAll()
-		require.Equal(t, redriven{skipped: 7}, f.redriveFrom(first.GetNextPageToken()))
+		require.Equal(t, redriven{requeued: 1, skipped: 7}, f.redriveFrom(first.GetNextPageToken()))
 		started := time.Now()
 		require.Equal(t, redriven{requeued: 2}, f.redriveFrom(""))
 		require.Less(t, time.Since(started), time.Second)
@@ -105,7 +104,7 @@ func TestForgedLettersDeliverNothingHidden(t *testing.T) {
 		}
 		f.storeRecords(dead, letters...)
 		f.Script(t, dead, "7 a7")
-		require.Equal(t, redriven{requeued: 3, skipped: 5, deleted: 3}, f.redriveFrom(""))
+		require.Equal(t, redriven{requeued: 3, skipped: 3, deleted: 3}, f.redriveFrom(""))
 		require.Empty(t, f.drain())
 	})
 }
@@ -179,7 +178,7 @@ func TestInterruptedRedriveIsResumed(t *testing.T) {
 func TestRedriveRejectsBadInput(t *testing.T) {
 	remotely(t, func(t *testing.T, f *fixture) {
 		brokertest.RequireReason(t, reason.GroupNotFound, errorOf(f.redrivePage("")))
-		f.Meta.CreateQueue(t, "plain", nil, "jobs")
+		f.Meta.CreateQueue(t, "plain", configs{groupconfig.DeadLetterEnable: "false"}, "jobs")
 		brokertest.RequireReason(t, reason.InvalidField, errorOf(f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "plain"})))
 		f.Meta.CreateQueue(t, "q", withLetters, "jobs")
 		brokertest.RequireReason(t, reason.TopicNotFound, errorOf(f.redrivePage("")))

@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 )
@@ -61,7 +62,7 @@ func (s *Service) StartOffsets(ctx context.Context, config map[string]string, to
 	if start := groupconfig.StartOf(config); start.Earliest {
 		position = fetch.Earliest
 	} else if !start.Latest {
-		position = fetch.AtTime(max(time.Now().Add(-start.Age).UnixMilli(), 0))
+		position = fetch.AtTime(max(clustertime.Now().Add(-start.Age).UnixMilli(), 0))
 	}
 	for _, t := range topics {
 		found, err := s.reader.ListOffsets(ctx, t.Name, nil, position.With(IsolationOf(config)))

@@ -52,7 +52,7 @@ func FuzzTokens(f *testing.F) {
 			st, _ := q.parseReceipt(text)
 			require.GreaterOrEqual(t, st.GetOffset(), int64(0))
 			r := redrive{queue: "q", copiedKeys: keySet{}}
-			_ = r.resume(topic, text)
+			_ = r.resume([]*fsm.Topic{topic}, text)
 			require.LessOrEqual(t, len(r.ends), 2)
 			for _, end := range r.ends {
 				require.Contains(t, topic.PartitionIDs, end.partitionID)

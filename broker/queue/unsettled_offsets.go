@@ -54,7 +54,7 @@ func (s *Service) findUnsettled(
 		return u, err
 	}
 	saved, _ := g.Start(p)
-	inherited, unread := saved.Settled(), u.end
+	inherited, unread := saved.Settled().Union(p.OffsetGaps), u.end
 	var open offsetset.Set
 	for _, r := range listed {
 		if open.Add(r.GetOffset(), r.GetOffset()+1); r.GetOffset() < u.end {

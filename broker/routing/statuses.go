@@ -2,6 +2,7 @@ package routing
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -72,7 +73,7 @@ func (r *Router) statusOfEach(ctx context.Context, nodeID string, shards []uint3
 // GetReplicas implements nodev1.NodeServiceServer.
 func (s *service) GetReplicas(_ context.Context, req *nodev1.GetReplicasRequest) (*nodev1.GetReplicasResponse, error) {
 	res := &nodev1.GetReplicasResponse{Replicas: make(map[uint32]*nodev1.GetReplicaResponse)}
-	for _, number := range req.GetShards() {
+	for _, number := range slices.Compact(slices.Sorted(slices.Values(req.GetShards()))) {
 		if found, err := s.cfg.Groups.Status(transport.Shard(number)); err == nil {
 			res.Replicas[number] = found.Proto()
 		}

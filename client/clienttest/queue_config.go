@@ -25,6 +25,8 @@ const (
 	configOrdering      = "share.ordering"
 	configLetterTopic   = "errors.deadletterqueue.topic.name"
 	configLetterCopy    = "errors.deadletterqueue.copy.record.enable"
+	configLetterEnable  = "errors.deadletterqueue.enable"
+	configLetterRetain  = "errors.deadletterqueue.retain.enable"
 )
 
 // queueConfigs has the default of each config, and either its only other value or the range that can take effect. As in a
@@ -43,9 +45,11 @@ var queueConfigs = map[string]struct {
 	configOrdering:      {fallback: "none", other: "key"},
 	configLetterTopic:   {},
 	configLetterCopy:    {fallback: "false", other: "true"},
+	configLetterEnable:  {fallback: "true", other: "false"},
 
 	// These configs have no effect here.
 	configIsolation:                         {fallback: "read_uncommitted", other: "read_committed"},
+	configLetterRetain:                      {fallback: "false", other: "true"},
 	"share.assignor":                        {fallback: "simple", other: "all"},
 	"share.partition.max.record.locks":      {fallback: "2000", floor: 100, min: 100, max: 100_000},
 	"share.partition.max.unsettled.records": {fallback: "250000", floor: 100, min: 100, max: 1_000_000},
@@ -79,6 +83,14 @@ func (c queueConfig) text(name string) string {
 func (c queueConfig) number(name string) int64 {
 	n, _ := strconv.ParseInt(c.text(name), 10, 64) // The value has been validated.
 	return n
+}
+
+// letterTopic returns the name of the topic that gets the dead letters of a topic's records, or "" if they are dropped.
+func (c queueConfig) letterTopic(topic string) string {
+	if named := c.text(configLetterTopic); named != "" || c.text(configLetterEnable) == "false" {
+		return named
+	}
+	return letterPrefix + topic
 }
 
 func (c queueConfig) lockDuration() time.Duration {

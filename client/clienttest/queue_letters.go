@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -18,6 +17,8 @@ import (
 const (
 	rejectedMessage  = deadletter.MessageRejected
 	exhaustedMessage = deadletter.MessageExhausted
+	// letterPrefix precedes the name of a topic in that of its automatic dead-letter topic.
+	letterPrefix = "__dead."
 	// redriveHeader names the only queue that delivers a job that a redrive has written to its topic again.
 	redriveHeader = "streamhouse-redrive-queue"
 )
@@ -40,28 +41,47 @@ func (c *Cluster) letterProblemLocked(name string) string {
 // writeLetterLocked stores the letter of a dead record if the queue has a topic for it, and reports whether the record
 // is settled.
 func (c *Cluster) writeLetterLocked(q *queue, p *sharePartition, j *job) bool {
-	name := q.config.text(configLetterTopic)
-	if c.letterProblemLocked(name) != "" {
-		return name == ""
+	name, automatic := q.config.letterTopic(p.topic), q.config.text(configLetterTopic) == ""
+	switch {
+	case name == "":
+		return true
+	case !automatic && c.letterProblemLocked(name) != "":
+		return false
+	case c.topics[name] == nil:
+		c.createTopicLocked(name, 1, nil)
+	}
+	if !slices.Contains(q.letterTopics, c.topics[name]) {
+		q.letterTopics = append(q.letterTopics, c.topics[name])
 	}
 	logs := c.topics[name].partitions
 	log := logs[int(p.partition)%len(logs)]
 	letter := deadletter.Encode(&deadletter.Failure{
 		Origin:     deadletter.Origin{Queue: q.name, Topic: p.topic, Partition: p.partition, Offset: j.GetOffset()},
 		Partitions: len(c.topics[p.topic].partitions), Deliveries: int(j.deliveries), Message: j.failure, Original: p.log.at(j.GetOffset()),
-	}, deadletter.Format{Copy: q.config.text(configLetterCopy) == "true"})
+	}, deadletter.Format{Copy: automatic || q.config.text(configLetterCopy) == "true"})
 	letter.Offset, letter.TimestampMs = log.end(), c.nowLocked().UnixMilli()
 	log.records = append(log.records, letter)
 	return true
 }
 
-// countLetters returns how many jobs of the queue have a letter in a topic that no redrive has covered.
-func (q *queue) countLetters(t *topic) int64 {
+// letterTopicsLocked returns the live topics that may have letters of a queue.
+func (c *Cluster) letterTopicsLocked(q *queue) []*topic {
+	topics := slices.DeleteFunc(slices.Clone(q.letterTopics), func(t *topic) bool { return c.topics[t.info.GetName()] != t })
+	if t, ok := c.topics[q.config.text(configLetterTopic)]; ok && !slices.Contains(topics, t) {
+		topics = append(topics, t)
+	}
+	return topics
+}
+
+// countLetters returns how many jobs of the queue have a letter in some topics that no redrive has covered.
+func (q *queue) countLetters(topics []*topic) int64 {
 	jobs := make(map[deadletter.Job]bool)
-	for _, log := range t.partitions {
-		for offset := log.start; offset < log.end(); offset++ {
-			if l, ok := deadletter.Parse(log.at(offset)); ok && l.Queue == q.name && !q.redriven[letterPosition{log, offset}] {
-				jobs[l.Job()] = true
+	for _, t := range topics {
+		for _, log := range t.partitions {
+			for offset := log.start; offset < log.end(); offset++ {
+				if l, ok := deadletter.Parse(log.at(offset)); ok && l.Queue == q.name && !q.redriven[letterPosition{log, offset}] {
+					jobs[l.Job()] = true
+				}
 			}
 		}
 	}
@@ -82,11 +102,13 @@ func (c *Cluster) redrivenLocked(name string) map[letterPosition]bool {
 // RedriveQueue covers all new letters in one response.
 func (n *Node) RedriveQueue(_ context.Context, r *streamhousev1.RedriveQueueRequest) (*streamhousev1.RedriveQueueResponse, error) {
 	return withQueue(n, "RedriveQueue", r.GetName(), func(q *queue, res *streamhousev1.RedriveQueueResponse) error {
-		name := q.config.text(configLetterTopic)
-		if name == "" {
-			return invalidField("name", "queue %q has no dead-letter topic", q.name)
+		var err error
+		topics := n.c.letterTopicsLocked(q)
+		if name := q.config.text(configLetterTopic); name != "" {
+			_, err = n.c.topicLocked(name)
+		} else if len(topics) == 0 && q.config.text(configLetterEnable) == "false" {
+			err = invalidField("name", "queue %q has no dead-letter topic", q.name)
 		}
-		t, err := n.c.topicLocked(name)
 		if err != nil {
 			return err
 		}
@@ -94,8 +116,10 @@ func (n *Node) RedriveQueue(_ context.Context, r *streamhousev1.RedriveQueueRequ
 			c: n.c, q: q, req: r, res: res, seen: make(map[deadletter.Job]bool),
 			copiedKeys: make(map[[2]string]bool), heldKeys: make(map[[2]string]error),
 		}
-		for _, log := range t.partitions {
-			err = cmp.Or(err, rd.coverLocked(log))
+		for _, t := range topics {
+			for _, log := range t.partitions {
+				err = cmp.Or(err, rd.coverLocked(t, log))
+			}
 		}
 		if err != nil && res.GetRequeued()+res.GetSkipped()+res.GetDeleted() > 0 { // The next request reports the error.
 			res.NextPageToken, err = "more", nil
@@ -117,20 +141,26 @@ type redrive struct {
 	heldKeys map[[2]string]error
 }
 
-// coverLocked returns why the first letter waits if the redrive is strict.
-func (r *redrive) coverLocked(log *partition) (obstacle error) {
+// coverLocked returns why the first letter waits.
+func (r *redrive) coverLocked(letters *topic, log *partition) (obstacle error) {
 	for offset := log.start; offset < log.end(); offset++ {
 		at := letterPosition{log, offset}
 		if r.q.redriven[at] {
 			continue
 		}
 		l, ok := deadletter.Parse(log.at(offset))
-		if !ok || l.Queue != r.q.name || r.seen[l.Job()] {
+		if !ok || l.Queue != r.q.name {
+			continue
+		}
+		if name, automatic := strings.CutPrefix(letters.info.GetName(), letterPrefix); automatic { // The topic may have a new name.
+			l.Topic = name
+		}
+		if r.seen[l.Job()] {
 			r.res.Skipped++
-		} else if gone, err := r.deliverLocked(&l); err != nil && r.req.GetSkipUndeliverable() {
+		} else if err := r.deliverLocked(&l); err != nil && r.req.GetSkipUndeliverable() {
 			r.res.Skipped++
 		} else if err != nil {
-			obstacle = cmp.Or(obstacle, r.hold(gone, err))
+			obstacle = cmp.Or(obstacle, err)
 			continue
 		}
 		r.seen[l.Job()], r.q.redriven[at] = true, true
@@ -138,22 +168,8 @@ func (r *redrive) coverLocked(log *partition) (obstacle error) {
 	return obstacle
 }
 
-// hold counts a letter that must wait, or returns the cause if the redrive is strict.
-func (r *redrive) hold(gone bool, cause error) error {
-	switch {
-	case r.req.GetStrict():
-		return cause
-	case gone:
-		r.res.Deleted++
-	default:
-		r.res.Skipped++
-	}
-	r.res.Waiting, r.res.WaitingCause = r.res.GetWaiting()+1, cmp.Or(r.res.GetWaitingCause(), status.Convert(cause).Message())
-	return nil
-}
-
-// deliverLocked returns why a job cannot be delivered now, and whether it then counts as deleted.
-func (r *redrive) deliverLocked(l *deadletter.Letter) (gone bool, err error) {
+// deliverLocked returns why a job cannot be delivered now.
+func (r *redrive) deliverLocked(l *deadletter.Letter) error {
 	t, err := r.c.topicLocked(l.Topic)
 	var original *streamhousev1.ConsumedRecord
 	if err == nil && int(l.Partition) < len(t.partitions) {
@@ -164,17 +180,22 @@ func (r *redrive) deliverLocked(l *deadletter.Letter) (gone bool, err error) {
 	content, partitions := cmp.Or(original, l.Copy), r.q.topics[t]
 	key, ordered := [2]string{l.Topic, string(content.GetKey())}, content.GetKey() != nil && r.q.config.text(configOrdering) == "key"
 	dueMs, wellFormed := duetime.Parse([]byte(header(content, "streamhouse-deliver-at")), r.c.nowLocked().UnixMilli())
-	early := wellFormed && dueMs > r.c.nowLocked().UnixMilli() && r.q.config.text(configDelays) == "true"
+	delays := r.q.config.text(configDelays) == "true"
+	early := delays && wellFormed && dueMs > r.c.nowLocked().UnixMilli()
 	switch {
-	case content == nil, err != nil && !r.req.GetStrict() && !r.req.GetSkipUndeliverable():
+	case err != nil && len(r.c.trashLocked(l.Topic)) > 0:
+		return err
+	case content == nil:
 		r.res.Deleted++
-		return true, nil
+		return nil
 	case err != nil:
-		return true, err
+		return err
 	case partitions == nil:
-		return false, invalidField("name", "queue %q does not consume topic %s; add it, or set skip_undeliverable", r.q.name, l.Topic)
+		return invalidField("name", "queue %q does not consume topic %s; add it, or set skip_undeliverable", r.q.name, l.Topic)
 	case r.heldKeys[key] != nil:
-		return original == nil, r.heldKeys[key]
+		return r.heldKeys[key]
+	case delays && !wellFormed && !r.req.GetAllowIncomplete():
+		err = invalidField("allow_incomplete", "the due time of the job is malformed")
 	case original == nil && l.Legacy && !r.req.GetAllowIncomplete():
 		err = invalidField("allow_incomplete", "the original is gone, and the letter's copy lacks the headers of the job")
 	case original != nil && !early && (!ordered || !r.copiedKeys[key]):
@@ -200,5 +221,5 @@ func (r *redrive) deliverLocked(l *deadletter.Letter) (gone bool, err error) {
 	} else if ordered && !r.req.GetSkipUndeliverable() {
 		r.heldKeys[key] = err
 	}
-	return original == nil, err
+	return err
 }

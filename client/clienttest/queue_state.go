@@ -25,6 +25,8 @@ type queue struct {
 	topics map[*topic][]*sharePartition
 	// redriven has the records of dead-letter topics that a redrive has covered.
 	redriven map[letterPosition]bool
+	// letterTopics has the topics to which the queue has written letters.
+	letterTopics []*topic
 	// turn selects the partition from which the next records come.
 	turn int
 }
@@ -156,13 +158,13 @@ func (q *queue) admit(p *sharePartition) {
 	}
 }
 
-// schedule applies the due time of a new job. An unusable one makes it a dead letter if the queue has a topic for those.
+// schedule applies the due time of a new job. A malformed one fails the job, unless a redrive has written it.
 func (q *queue) schedule(j *job) {
 	for _, h := range slices.Backward(j.GetHeaders()) {
 		if h.GetKey() != "streamhouse-deliver-at" {
 			continue
 		}
-		if ms, ok := duetime.Parse(h.GetValue(), j.GetTimestampMs()); ok || q.config.text(configLetterTopic) == "" {
+		if ms, ok := duetime.Parse(h.GetValue(), j.GetTimestampMs()); ok {
 			j.due = time.UnixMilli(ms)
 		} else if header(j.ConsumedRecord, redriveHeader) == "" {
 			j.failure, j.ordered = fmt.Sprintf(malformedFormat, h.GetValue(), h.GetKey(), duetime.Forms), false

@@ -48,8 +48,11 @@ func (n *Node) CreateQueue(_ context.Context, r *streamhousev1.CreateQueueReques
 		return nil, groupError(streamhousev1.ErrorReason_ERROR_REASON_WRONG_GROUP_TYPE, strconv.Quote(name)+" is a consumer group")
 	}
 	q := &queue{
-		name: r.GetName(), config: queueConfig{configStart: "earliest", configIsolation: "read_committed"},
-		topics: make(map[*topic][]*sharePartition), redriven: n.c.redrivenLocked(r.GetName()),
+		name: r.GetName(), topics: make(map[*topic][]*sharePartition), redriven: n.c.redrivenLocked(r.GetName()),
+		config: queueConfig{
+			configStart: "earliest", configIsolation: "read_committed", configDelays: "true", configBackoffMs: "1000", configDeliveryLimit: "10",
+			configLetterCopy: "true", configLetterRetain: "true",
+		},
 	}
 	if err := n.c.alterLocked(q, &streamhousev1.AlterQueueRequest{SetConfig: r.GetConfig(), AddTopics: r.GetTopics()}); err != nil {
 		return nil, err
@@ -199,8 +202,13 @@ func (c *Cluster) summaryLocked(q *queue) *streamhousev1.QueueSummary {
 		s.Topics = append(s.Topics, t.info.GetName())
 	}
 	slices.Sort(s.Topics)
-	if t, ok := c.topics[q.config.text(configLetterTopic)]; ok {
-		s.DeadLetters = new(q.countLetters(t))
+	topics := c.letterTopicsLocked(q)
+	if s.GetDeadLetterTopic() == "" && len(s.GetTopics()) > 0 {
+		i := slices.IndexFunc(s.GetTopics(), func(name string) bool { return c.topics[letterPrefix+name] != nil })
+		s.DeadLetterTopic = q.config.letterTopic(s.GetTopics()[max(i, 0)])
+	}
+	if len(topics) > 0 || strings.HasPrefix(s.GetDeadLetterTopic(), letterPrefix) {
+		s.DeadLetters = new(q.countLetters(topics))
 	}
 	return s
 }

@@ -1,16 +1,21 @@
 package clienttest
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/internal/units"
 )
 
 // CreateTopic creates a topic with a fixed creation time and UUID.
@@ -25,11 +30,16 @@ func (n *Node) CreateTopic(_ context.Context, r *streamhousev1.CreateTopicReques
 	if r.GetPartitions() < 1 || r.GetPartitions() > 100_000 {
 		return nil, Error(codes.InvalidArgument, streamhousev1.ErrorReason_ERROR_REASON_INVALID_FIELD, "partitions must be 1 to 100000", nil)
 	}
-	t := &topic{info: &streamhousev1.Topic{Name: r.GetName(), Uuid: slices.Repeat([]byte{0xab}, 16), Config: r.GetConfig(), CreatedMs: createdMs}}
-	binary.BigEndian.PutUint32(t.info.Uuid, 0xabababab+n.c.topicsDeleted) // A recreated topic has another UUID.
-	n.c.topics[r.GetName()] = t
-	n.c.growLocked(t, int(r.GetPartitions()))
+	t := n.c.createTopicLocked(r.GetName(), int(r.GetPartitions()), r.GetConfig())
 	return &streamhousev1.CreateTopicResponse{Topic: t.info}, nil
+}
+
+func (c *Cluster) createTopicLocked(name string, partitions int, config map[string]string) *topic {
+	t := &topic{info: &streamhousev1.Topic{Name: name, Uuid: slices.Repeat([]byte{0xab}, 16), Config: config, CreatedMs: createdMs}}
+	binary.BigEndian.PutUint32(t.info.Uuid, 0xabababab+c.topicsDeleted) // A recreated topic has another UUID.
+	c.topics[name] = t
+	c.growLocked(t, partitions)
+	return t
 }
 
 const (
@@ -107,7 +117,8 @@ func (t *topic) sizeBytes() (n int64) {
 	return n
 }
 
-// AlterTopic changes the settings of a topic and adds partitions.
+// AlterTopic changes the settings of a topic and adds partitions. If the topic has records, a lower retention and the
+// start of compaction need a confirmation.
 func (n *Node) AlterTopic(_ context.Context, r *streamhousev1.AlterTopicRequest) (*streamhousev1.AlterTopicResponse, error) {
 	if err := n.beginRequestAndLock("AlterTopic"); err != nil {
 		return nil, err
@@ -123,9 +134,40 @@ func (n *Node) AlterTopic(_ context.Context, r *streamhousev1.AlterTopicRequest)
 	for _, k := range r.GetUnsetConfig() {
 		delete(config, k)
 	}
+	hasRecords := slices.ContainsFunc(t.partitions, func(p *partition) bool { return len(p.records) > 0 })
+	if hasRecords && !r.GetConfirm() && deletesSooner(t.info.GetConfig(), config) {
+		return nil, Error(codes.FailedPrecondition, streamhousev1.ErrorReason_ERROR_REASON_CONFIRMATION_REQUIRED,
+			"this change needs a confirmation, because topic "+r.GetName()+" can permanently lose its records", nil)
+	}
 	t.info.Config = config
 	n.c.growLocked(t, int(r.GetPartitions()))
 	return &streamhousev1.AlterTopicResponse{Topic: t.info, CompactionEnabled: r.GetEnableCompaction()}, nil
+}
+
+// deletesSooner reports whether a change of configs adds a cleanup policy, or lowers retention.ms or retention.bytes.
+func deletesSooner(before, after map[string]string) bool {
+	has := func(config map[string]string, policy string) bool {
+		return strings.Contains(cmp.Or(config["cleanup.policy"], "delete"), policy)
+	}
+	added := func(policy string) bool { return has(after, policy) && !has(before, policy) }
+	lowered := func(key, byDefault string) bool {
+		return parseLimit(key, cmp.Or(after[key], byDefault)) < parseLimit(key, cmp.Or(before[key], byDefault))
+	}
+	return added("compact") || added("delete") || has(after, "delete") && (lowered("retention.ms", "7d") || lowered("retention.bytes", "-1"))
+}
+
+// parseLimit returns the highest value for a config that sets no limit.
+func parseLimit(key, value string) int64 {
+	n, err := units.ParseSize(value)
+	if strings.HasSuffix(key, ".ms") {
+		var d time.Duration
+		d, err = units.ParseDurationIn(value, time.Millisecond)
+		n = d.Milliseconds()
+	}
+	if err != nil || n < 0 {
+		return math.MaxInt64
+	}
+	return n
 }
 
 // DeleteTopic moves a topic to the trash.

@@ -23,6 +23,8 @@ type trashedTopic struct {
 	deleted, expires time.Time
 	offsets          map[offsetKey]*streamhousev1.CommittedOffset
 	queues           map[*queue][]*sharePartition
+	// letters is the automatic dead-letter topic that was deleted with the topic, or nil.
+	letters *trashedTopic
 }
 
 // SetUndeleteWindow sets how long the topics that are deleted from now on can be restored. The default is one hour, and
@@ -66,6 +68,10 @@ func (c *Cluster) deleteLocked(t *topic, expiresMs int64) {
 			trashed.queues[q] = partitions
 			delete(q.topics, t)
 		}
+	}
+	if letters, ok := c.topics[letterPrefix+t.info.GetName()]; ok {
+		c.deleteLocked(letters, expiresMs)
+		trashed.letters = c.trash[0]
 	}
 	delete(c.topics, t.info.GetName())
 	c.topicsDeleted++
@@ -214,5 +220,8 @@ func (c *Cluster) restoreLocked(t *trashedTopic, name string, set map[string]str
 			p.topic = name
 		}
 		q.topics[t.topic] = partitions
+	}
+	if t.letters != nil && !t.letters.expires.IsZero() {
+		c.restoreLocked(t.letters, letterPrefix+name, nil)
 	}
 }

@@ -63,6 +63,9 @@ func (id *Identity) hasOtherVoters() bool {
 	})
 }
 
+// IsOnlyVoter reports whether this node was the metadata group's only voter when it last ran.
+func (id *Identity) IsOnlyVoter() bool { return len(id.MetadataVoters) > 0 && !id.hasOtherVoters() }
+
 // IdentityFile provides synchronized access to node.json.
 type IdentityFile struct {
 	dir string

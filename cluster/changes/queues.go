@@ -16,8 +16,6 @@ const (
 	queueCheckInterval = 2 * time.Second
 	// dropEventInterval is the shortest time between two events about the records of one queue.
 	dropEventInterval = time.Minute
-	// redriveSuffix ends the names of share.RedriveGroup. Such a group consumes dead letters, and not jobs.
-	redriveSuffix = ".redrive"
 )
 
 // queueRecorder records the drops, the unusable due times, the lost topics and the deletions of queues. Its events name no
@@ -48,12 +46,16 @@ func (r *queueRecorder) update(view *fsm.View, now time.Time) {
 	}
 	if view != r.view {
 		for g := range view.ShareGroups("") {
-			if old, _ := r.view.ShareGroup(g.Name); old != g && !strings.HasSuffix(g.Name, redriveSuffix) {
+			switch old, _ := r.view.ShareGroup(g.Name); {
+			case old == g:
+			case strings.HasSuffix(g.Name, fsm.RedriveSuffix):
+				r.compareLetters(view, g)
+			default:
 				r.compare(view, old, g)
 			}
 		}
 		for old := range r.view.ShareGroups("") {
-			if _, exists := view.ShareGroup(old.Name); !exists && !strings.HasSuffix(old.Name, redriveSuffix) {
+			if _, exists := view.ShareGroup(old.Name); !exists && !strings.HasSuffix(old.Name, fsm.RedriveSuffix) {
 				r.record(old.Name, "deletion", events.Warning, "Queue %s was deleted, %s.", "and no longer delivers any records that were unsettled")
 			}
 		}
@@ -99,6 +101,21 @@ func (r *queueRecorder) compare(view *fsm.View, old, g *fsm.ShareGroup) {
 	}
 	if deleted > 0 {
 		r.record(g.Name, "topics", events.Warning, "Queue %s lost %s to a deletion, together with any records that were unsettled there.", count(deleted, "topic"))
+	}
+}
+
+// compareLetters notes the dead letters that were deleted before their redrive, as drops of their queue.
+func (r *queueRecorder) compareLetters(view *fsm.View, helper *fsm.ShareGroup) {
+	queue := strings.TrimSuffix(helper.Name, fsm.RedriveSuffix)
+	if _, exists := view.ShareGroup(queue); !exists {
+		return
+	}
+	for _, t := range view.ShareTopics(helper) {
+		for _, id := range t.PartitionIDs {
+			now, _ := view.ShareStart(helper.Name, id)
+			before, _ := r.view.ShareStart(helper.Name, id)
+			r.add(queue, before.Drops.OfLetters(), now.Drops.Max(before.Drops).OfLetters())
+		}
 	}
 }
 

@@ -22,14 +22,13 @@ func TestDropsOfQueuesAreSummedUpOnceAMinute(t *testing.T) {
 	meta.CreateQueue(t, "q", nil, "jobs", "other")
 	meta.CreateQueue(t, share.RedriveGroup("q"), nil, "jobs")
 	r, now := newQueueRecorder(&log, meta.View()), time.Now()
-	save := func(drops fsm.ShareDrops) {
-		for _, group := range []string{"q", share.RedriveGroup("q")} {
-			start, _ := meta.View().ShareStart(group, id)
-			meta.MustApply(t, fsm.NewCommand(&metav1.SaveShareOffsets{
-				Group: group, Offsets: []*metav1.ShareOffset{{PartitionId: id, Generation: start.Generation, Drops: drops.Proto()}},
-			}))
-		}
+	saveIn := func(group string, drops fsm.ShareDrops) {
+		start, _ := meta.View().ShareStart(group, id)
+		meta.MustApply(t, fsm.NewCommand(&metav1.SaveShareOffsets{
+			Group: group, Offsets: []*metav1.ShareOffset{{PartitionId: id, Generation: start.Generation, Drops: drops.Proto()}},
+		}))
 	}
+	save := func(drops fsm.ShareDrops) { saveIn("q", drops) }
 	after := func(d time.Duration) []string {
 		now = now.Add(d)
 		r.update(meta.View(), now)
@@ -50,6 +49,9 @@ func TestDropsOfQueuesAreSummedUpOnceAMinute(t *testing.T) {
 
 	save(fsm.ShareDrops{UnusableDueTimes: 2})
 	require.Regexp(t, "^Queue q read 2 records whose due time is malformed.*queue.retention.ms", after(time.Minute)[0])
+
+	saveIn(share.RedriveGroup("q"), fsm.ShareDrops{Failed: 1, Deleted: 2, Compacted: 4})
+	require.Equal(t, []string{"Queue q dropped 3 records: 3 deleted from the topic."}, after(time.Minute), "the letters were deleted")
 
 	lost := []string{"Queue q lost 1 topic to a deletion, together with any records that were unsettled there."}
 	meta.DeleteTopic(t, "jobs")

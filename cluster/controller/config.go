@@ -10,6 +10,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/cluster/timesync"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -77,6 +78,8 @@ type Config struct {
 	Gossip   Gossip
 	Peers    Peers
 	Bucket   Bucket
+	// Clock tells when retention must pause. By default, the controller has a monitor of its own.
+	Clock *timesync.Monitor
 	// History and Pages may be nil if nothing is ever sealed.
 	History History
 	Pages   *page.Cache
@@ -126,6 +129,9 @@ func (c *Config) setDefaults() {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	c.Logger = c.Logger.With("logger", "controller")
+	if c.Clock == nil && c.Metadata != nil {
+		c.Clock = timesync.New(timesync.Config{NodeID: c.NodeID, View: c.Metadata.View, Peers: c.Peers, Logger: c.Logger})
+	}
 }
 
 // Validate returns an error that names the first field that is missing.

@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -42,9 +41,6 @@ type Controller struct {
 	// uploadTimes, tombstoneTimes and deletionTimes belong to the goroutine of retention.
 	uploadTimes, tombstoneTimes partitionTimes
 	deletionTimes               topicTimes
-
-	clockMu sync.Mutex
-	clock   clockWatch // guarded by clockMu
 }
 
 // New returns a controller; Run starts it.

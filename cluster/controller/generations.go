@@ -8,6 +8,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // openGeneration opens the next generation once the newest one has been open for the generation interval.
@@ -22,11 +23,12 @@ func (j *janitor) openGeneration(ctx context.Context) error {
 	}
 	// An unknown time counts from the moment at which this janitor first saw it, as a time in the future does.
 	opened := time.UnixMilli(j.openTimes.Correct(g.Newest, cmp.Or(g.OpenedMs, math.MaxInt64)))
-	if time.Since(opened) < j.cfg.GenerationInterval || backup == nil || backup.Generations().Newest < g.Newest ||
+	if clustertime.Since(opened) < j.cfg.GenerationInterval || backup == nil || backup.Generations().Newest < g.Newest ||
 		!view.HasUnsweptObjects() {
 		return nil
 	}
-	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.OpenGeneration{Generation: g.Newest + 1, TimeMs: time.Now().UnixMilli()}))
+	open := &metav1.OpenGeneration{Generation: g.Newest + 1, TimeMs: clustertime.Now().UnixMilli()}
+	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(open))
 	if err == nil {
 		j.lastListedAt = time.Time{} // This round can sweep the generation that has just closed.
 	}

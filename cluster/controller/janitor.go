@@ -10,6 +10,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/storage/page"
 )
@@ -74,7 +75,7 @@ func newJanitor(cfg *Config, m *metrics) *janitor {
 func (j *janitor) round(ctx context.Context) {
 	j.markTimes.Sweep()
 	j.openTimes.Sweep()
-	defer j.noteOverdue(time.Now())
+	defer j.noteOverdue(clustertime.Now())
 	if time.Since(j.lastRoundAt) > janitorInterval(j.cfg.ObjectGrace)*3/2 {
 		j.lastListedAt = time.Time{} // Another node has led in the meantime, and a listing shows what it has deleted.
 	}
@@ -120,7 +121,7 @@ func (j *janitor) drop(ctx context.Context, names []string) error {
 }
 
 func (j *janitor) mark(ctx context.Context, c *metav1.DropObjects) error {
-	c.TimeMs = time.Now().UnixMilli()
+	c.TimeMs = clustertime.Now().UnixMilli()
 	res, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(c))
 	j.countMarked(len(res.GetDropped()))
 	return err
@@ -168,7 +169,7 @@ func (j *janitor) deleteDropped(ctx context.Context) error {
 	if backup == nil {
 		return nil
 	}
-	cutoff := time.Now().Add(-j.cfg.ObjectGrace).UnixMilli()
+	cutoff := clustertime.Now().Add(-j.cfg.ObjectGrace).UnixMilli()
 	var due []fsm.DroppedObject
 	for d := range j.marked(view) {
 		if d.DroppedMs > cutoff || j.deleted[d.Name] || !backup.ObjectDropped(d.Name) {
@@ -238,7 +239,7 @@ func (j *janitor) overdueSeconds() float64 {
 	if dueMs == 0 || !j.cfg.Metadata.IsLeader() {
 		return 0
 	}
-	return max(time.Since(time.UnixMilli(dueMs)).Seconds(), 0)
+	return max(clustertime.Since(time.UnixMilli(dueMs)).Seconds(), 0)
 }
 
 // forget removes the names of deleted objects from the metadata. Even if an object was never written, its marker stays
@@ -248,7 +249,7 @@ func (j *janitor) forget(ctx context.Context) error {
 	if j.cfg.Metadata.View().FeatureLevel() < fsm.FeatureLevelFloors {
 		keep = max(keep, forgetAfter)
 	}
-	cutoff := time.Now().Add(-keep).UnixMilli()
+	cutoff := clustertime.Now().Add(-keep).UnixMilli()
 	var names []string
 	deleted := make(map[string]bool)
 	for d := range j.marked(j.cfg.Metadata.View()) {

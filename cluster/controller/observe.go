@@ -13,6 +13,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
@@ -88,7 +89,7 @@ func (ob *observer) observe(ctx context.Context, view *fsm.View) *Observation {
 		DeadFor:      make(map[string]time.Duration),
 		AliveFor:     make(map[string]time.Duration),
 		MoveAge:      make(map[uint64]time.Duration),
-		NowMs:        time.Now().UnixMilli(),
+		NowMs:        clustertime.Now().UnixMilli(),
 		Groups:       make(map[GroupID]*Group),
 		ReplaceAfter: ob.cfg.ReplaceAfter,
 		NewReplicaID: func(nodeID string) string { return nodeID + "/" + ulid.Make().String() },

@@ -12,6 +12,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -39,7 +40,7 @@ type findings struct {
 func (j *janitor) scan(
 	ctx context.Context, before *fsm.View, period time.Duration, list func() (*inventory.Listing, error),
 ) (*findings, error) {
-	start := time.Now()
+	start := clustertime.Now()
 	listing, err := list()
 	if listing != nil { // A failed listing has made requests too.
 		j.charge(listing.Requests, period)

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 )
 
@@ -62,33 +63,37 @@ func retentionStart(
 	return start
 }
 
-// firstWaitingOffsets returns the lowest offset that may wait in a queue, for each partition that has one. Until the leader
-// of a share partition has reported that offset, all of its unsettled records count.
+// firstWaitingOffsets returns the lowest offset that may wait in a queue or for a redrive, for each partition that has
+// one. Until the leader of a share partition has reported that offset, all of its unsettled records count.
 func firstWaitingOffsets(view *fsm.View) map[uint64]int64 {
 	waiting := make(map[uint64]int64)
+	keep := func(id uint64, first int64) {
+		if other, ok := waiting[id]; !ok || first < other {
+			waiting[id] = first
+		}
+	}
 	for g := range view.ShareGroups("") {
 		config := groupconfig.ShareOf(view.GroupConfig(g.Name))
 		for _, t := range view.ShareTopics(g) {
 			for _, id := range t.PartitionIDs {
-				start, _ := view.ShareStart(g.Name, id)
-				noteWaiting(waiting, id, start, config.Waits())
+				if start, _ := view.ShareStart(g.Name, id); start.Retains {
+					keep(id, start.RetainFrom)
+				} else if config.Waits() {
+					keep(id, start.Offset)
+				}
+			}
+		}
+		for _, t := range groupconfig.LetterTopics(view, g) {
+			if fsm.IsLetterTopic(t.Name) && !config.RetainLetters {
+				continue
+			}
+			for _, id := range t.PartitionIDs {
+				start, _ := view.ShareStart(g.Name+fsm.RedriveSuffix, id) // All letters wait until that group has the topic.
+				keep(id, start.Offset)
 			}
 		}
 	}
 	return waiting
-}
-
-// noteWaiting lowers the first waiting offset of a partition to that of one queue. waits is the result of its config.
-func noteWaiting(waiting map[uint64]int64, id uint64, start fsm.ShareStart, waits bool) {
-	first := start.Offset
-	if start.Retains {
-		first = start.RetainFrom
-	} else if !waits {
-		return
-	}
-	if other, ok := waiting[id]; !ok || first < other {
-		waiting[id] = first
-	}
 }
 
 // segmentStart returns the first offset of the segment that has an offset, because retention trims only whole segments.
@@ -135,7 +140,7 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *parti
 				start = max(start, offset)
 			}
 			return start
-		case storedMs-uploadedMs > maxClockDrift.Milliseconds():
+		case storedMs-uploadedMs > clustertime.Tolerance.Milliseconds():
 			// The uploader's clock was ahead. Every new leader starts the segment's age at 0 again, so the segment is also
 			// deleted together with a later one that is too old.
 		default:
@@ -147,8 +152,8 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *parti
 
 // applyRetention runs one round of retention, resuming after the partition at which the previous round stopped.
 func (c *Controller) applyRetention(ctx context.Context) {
-	now := time.Now()
-	if offset, jumped := c.clockJumped(now); jumped {
+	now := clustertime.Now()
+	if offset, jumped := c.cfg.Clock.Jumped(); jumped {
 		c.cfg.Logger.Warn("retention is paused because this node's clock jumped within the last hour", "clock_moved_by", offset.String())
 		return
 	}
@@ -159,7 +164,7 @@ func (c *Controller) applyRetention(ctx context.Context) {
 	trims := c.planTrims(ctx, view, now.UnixMilli())
 	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), &c.tombstoneTimes, now.UnixMilli(), c.cfg.ObjectGrace)
 	topics := expiredTopics(view, &c.deletionTimes, now.UnixMilli())
-	if len(trims)+len(expiries)+len(topics) > 0 && c.clockDiffersFromMajority(ctx) {
+	if len(trims)+len(expiries)+len(topics) > 0 && c.cfg.Clock.Differs(ctx) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock differs from the clocks of most other nodes", "time", now.String())
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/page"
 )
@@ -54,7 +55,8 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 	}
 	// Each command causes a backup, so an idle cluster records only some of its passes.
 	g := j.cfg.Metadata.View().Generations()
-	if found.listing.Complete() && !found.unread.GaveUp() && g.FirstUnswept > 0 && now.Sub(time.UnixMilli(g.AuditEndedMs)).Abs() >= time.Hour {
+	due := clustertime.Since(time.UnixMilli(g.AuditEndedMs)).Abs() >= time.Hour
+	if found.listing.Complete() && !found.unread.GaveUp() && g.FirstUnswept > 0 && due {
 		if err := j.noteAudit(ctx, 0, found.unread.Any()); err != nil {
 			return err
 		}
@@ -66,7 +68,7 @@ func (j *janitor) scanRecent(ctx context.Context) error {
 func (j *janitor) audit(ctx context.Context) error {
 	now, before := time.Now(), j.cfg.Metadata.View()
 	g := before.Generations()
-	resting := g.AuditNext == 0 && now.Sub(time.UnixMilli(g.AuditEndedMs)).Abs() < minAuditPass*j.cfg.GenerationInterval
+	resting := g.AuditNext == 0 && clustertime.Since(time.UnixMilli(g.AuditEndedMs)).Abs() < minAuditPass*j.cfg.GenerationInterval
 	if g.FirstUnswept == 0 || resting || j.listsWhole(before) || now.Before(j.auditNotBefore) {
 		return nil
 	}
@@ -92,7 +94,7 @@ func (j *janitor) audit(ctx context.Context) error {
 }
 
 func (j *janitor) noteAudit(ctx context.Context, next inventory.Directory, skipped bool) error {
-	note := &metav1.NoteAudit{NextDirectory: uint32(next), TimeMs: time.Now().UnixMilli(), Skipped: skipped}
+	note := &metav1.NoteAudit{NextDirectory: uint32(next), TimeMs: clustertime.Now().UnixMilli(), Skipped: skipped}
 	_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(note))
 	return err
 }

@@ -52,19 +52,19 @@ func (c *Controller) expireTopics(ctx context.Context, view *fsm.View, topics []
 // ExpiredOffsets estimates how many offsets retention would delete from a topic now, or right after its restore. It
 // reads no page.
 func ExpiredOffsets(view *fsm.View, t *fsm.Topic, now time.Time) (offsets int64) {
-	config, waiting := t.EffectiveConfig(), make(map[uint64]int64)
-	for g := range view.ShareGroups("") {
+	config, waiting := t.EffectiveConfig(), firstWaitingOffsets(view)
+	for g := range view.SuspendedShareGroups(t) {
 		queue := groupconfig.ShareOf(view.GroupConfig(g.Name))
 		for p := range view.PartitionsOf(t) {
-			start, consumes := g.ResumedStart(p)
-			if !consumes {
-				break
+			// After a restore, a queue that retains records retains all of those that it has not settled.
+			start, _ := g.SuspendedStart(p)
+			if first, ok := waiting[p.ID]; (start.Retains || queue.Waits()) && (!ok || start.Offset < first) {
+				waiting[p.ID] = start.Offset
 			}
-			noteWaiting(waiting, p.ID, start, queue.Waits())
 		}
 	}
 	for p := range view.PartitionsOf(t) {
-		offsets += max(retentionStart(p, config, waiting, &partitionTimes{}, nil, now.UnixMilli())-p.LogStart, 0)
+		offsets += p.CountOffsets(p.LogStart, retentionStart(p, config, waiting, &partitionTimes{}, nil, now.UnixMilli()))
 	}
 	return offsets
 }

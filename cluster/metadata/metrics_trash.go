@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 var (
@@ -31,7 +32,7 @@ func collectTrash(v *fsm.View, gauge func(*prometheus.Desc, float64)) {
 	var overdue time.Duration
 	for t := range v.Trash() {
 		bytes += v.SegmentBytes(t)
-		overdue = max(overdue, time.Since(time.UnixMilli(t.Deletion.ExpiresMs)))
+		overdue = max(overdue, clustertime.Since(time.UnixMilli(t.Deletion.ExpiresMs)))
 	}
 	gauge(trashTopicsDesc, float64(v.NumTrashedTopics()))
 	gauge(trashPartitionsDesc, float64(v.NumTrashedPartitions()))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -97,7 +98,7 @@ func (g *GroupBackups) pastGrace(backups []backup) []backup {
 	defer g.mu.Unlock()
 	defer g.writtenAt.Sweep()
 	return slices.DeleteFunc(backups, func(b backup) bool {
-		return time.Since(time.UnixMilli(g.writtenAt.Correct(b.Name, b.ModTime.UnixMilli()))) <= g.Grace
+		return clustertime.Since(time.UnixMilli(g.writtenAt.Correct(b.Name, b.ModTime.UnixMilli()))) <= g.Grace
 	})
 }
 

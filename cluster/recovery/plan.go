@@ -37,6 +37,8 @@ type Cluster struct {
 	LostPageObjects int
 	// ReplacedWindow becomes fsm.Recovery.ReplacedWindowMs.
 	ReplacedWindow time.Duration
+	// OffsetGap becomes fsm.Recovery.OffsetGap.
+	OffsetGap int64
 }
 
 // Plan is a recovery that has been computed but not executed.
@@ -116,7 +118,7 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
 		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Epochs: recoveries.allClaimed,
-		BaseOutdated: len(p.Corrupt) > 0, ReplacedWindowMs: c.ReplacedWindow.Milliseconds(),
+		BaseOutdated: len(p.Corrupt) > 0, ReplacedWindowMs: c.ReplacedWindow.Milliseconds(), OffsetGap: c.OffsetGap,
 	}
 	if len(bases) > 0 {
 		r.NewestBackupMs = max(timeOf(bases[len(bases)-1].id).UnixMilli(), 0)

@@ -82,6 +82,8 @@ type recoverPartitionJSON struct {
 	End       int64            `json:"end"`
 	Records   int64            `json:"records"`
 	Gaps      []recoverGapJSON `json:"gaps"`
+	// NextOffset is where the partition continues. The offsets from End up to it are never assigned.
+	NextOffset int64 `json:"next_offset"`
 	// Compacted means that compaction may have removed records, so that Records is an upper bound.
 	Compacted bool `json:"compacted,omitempty"`
 	// NewestRecordTime is the highest timestamp of the recovered records.
@@ -114,6 +116,7 @@ type recoverOptions struct {
 	store                          string
 	execute, acceptLoss, verifyAll bool
 	quietPeriod, undeleteWindow    time.Duration
+	offsetGap                      int64
 	format                         output.Format
 }
 
@@ -132,7 +135,7 @@ lost.
 Recovery restores uploaded records with their offsets, topics with their configs, the
 committed offsets of consumer groups, and the schema registry. Users are restored without
 their passwords, and mirrors are paused. Records that were not uploaded are lost, and their
-number is unknown.
+number is unknown. Consumers may have read them, so new records get offsets after a gap.
 
 By default the command only shows the plan. Add --execute to prepare the recovery. This
 fails if a node of the cluster is still running, if objects listed in the newest metadata
@@ -154,6 +157,9 @@ metadata.`,
 			if opts.store == "" {
 				return usagef("--object-store is required")
 			}
+			if opts.offsetGap < 0 || opts.offsetGap > fsm.OffsetGap {
+				return usagef("--offset-gap is %d; it must be between 0 and %d", opts.offsetGap, fsm.OffsetGap)
+			}
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			return a.recoverCluster(ctx, opts)
@@ -163,6 +169,8 @@ metadata.`,
 	cmd.Flags().BoolVar(&opts.execute, "execute", false, "prepare the recovery instead of only showing the plan")
 	cmd.Flags().BoolVar(&opts.acceptLoss, "accept-loss", false, "with --execute, continue even if objects or changes to the schema registry are missing")
 	cmd.Flags().BoolVar(&opts.verifyAll, "verify-all", false, "look for the objects of all sealed segments, not only for the newest few million objects")
+	cmd.Flags().Int64Var(&opts.offsetGap, "offset-gap", fsm.OffsetGap,
+		"`number` of offsets that each partition skips; consumers miss new records unless it exceeds the lost ones")
 	durationFlag(cmd.Flags(), &opts.quietPeriod, "settle", 10*time.Second, "with --execute, wait this long and fail if the cluster writes to the object store in that time")
 	durationFlag(cmd.Flags(), &opts.undeleteWindow, "undelete-window", 24*time.Hour,
 		"how long a topic that was deleted and recreated after the metadata backup stays in the trash; 0 leaves only its objects")
@@ -184,6 +192,7 @@ func (a *app) recoverCluster(ctx context.Context, opts recoverOptions) error {
 		cluster.AuditRequests, cluster.LostPageObjects = math.MaxInt, math.MaxInt
 	}
 	cluster.ReplacedWindow = opts.undeleteWindow
+	cluster.OffsetGap = opts.offsetGap
 	plan, err := recovery.NewPlan(ctx, bucket, cluster)
 	if err != nil {
 		return fmt.Errorf("cluster %s: %w", cluster.ID, err)
@@ -286,7 +295,7 @@ func newRecoverTopicJSON(plan *recovery.Plan, t fsm.RecoveredTopic) recoverTopic
 	tj := recoverTopicJSON{Topic: t.Name, TopicUUID: uuid.UUID(t.UUID).String(), ConfigUnknown: t.ConfigUnknown, Partitions: []recoverPartitionJSON{}}
 	for _, p := range t.Partitions {
 		pj := recoverPartitionJSON{Partition: p.Number, LogStart: p.LogStart, End: p.End, Records: p.Records, Gaps: []recoverGapJSON{}}
-		pj.Compacted, pj.NewestRecordTime = p.Compacted, newestRecordTime(plan.View, p.ID)
+		pj.NextOffset, pj.Compacted, pj.NewestRecordTime = p.End+p.OffsetGap, p.Compacted, newestRecordTime(plan.View, p.ID)
 		for _, part := range plan.Unfinished[p.ID] {
 			pj.AbortedTransactions = append(pj.AbortedTransactions, recoverTransactionJSON{ProducerID: part.ProducerID, FirstOffset: part.First})
 		}
@@ -370,7 +379,7 @@ func (r recoverRegistryJSON) text() string {
 }
 
 func (a *app) writeRecovery(format output.Format, j *recoverJSON) error {
-	rows := a.newTable("TOPIC", "PARTITION", "OFFSETS", "RECORDS", "NEWEST RECORD", "STATE")
+	rows := a.newTable("TOPIC", "PARTITION", "OFFSETS", "RECORDS", "NEWEST RECORD", "NEXT OFFSET", "STATE")
 	var values []string
 	for i, t := range slices.Concat(j.Topics, j.Trash) {
 		name := t.Topic
@@ -380,7 +389,8 @@ func (a *app) writeRecovery(format output.Format, j *recoverJSON) error {
 			name += " (deleted)"
 		}
 		for _, p := range t.Partitions {
-			rows.Add(name, p.Partition, fmt.Sprintf("%d to %d", p.LogStart, p.End), p.Records, p.NewestRecordTime, a.recoveredState(t, p))
+			offsets := fmt.Sprintf("%d to %d", p.LogStart, p.End)
+			rows.Add(name, p.Partition, offsets, p.Records, p.NewestRecordTime, p.NextOffset, a.recoveredState(t, p))
 		}
 	}
 	if format == output.Table {
@@ -435,6 +445,11 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 			output.Count(len(j.Trashed), "deleted topic"))
 	}
 	for _, t := range j.Topics {
+		reusesOffsets := func(p recoverPartitionJSON) bool { return p.NextOffset == p.End }
+		if strings.HasSuffix(t.Topic, "-changelog") && slices.ContainsFunc(t.Partitions, reusesOffsets) {
+			a.logf("topic %s gets no offset gap, as Kafka Streams needs for a changelog; move any other consumer back to its recovered end",
+				t.Topic)
+		}
 		if slices.ContainsFunc(t.Partitions, func(p recoverPartitionJSON) bool { return p.Compacted }) {
 			a.logf("topic %s is compacted; its record counts are upper bounds, because they include the records that compaction removed", t.Topic)
 		}

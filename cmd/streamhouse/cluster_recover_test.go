@@ -47,6 +47,19 @@ func TestRecoverReportsTheTrash(t *testing.T) {
 	require.ErrorIs(t, plan.CheckComplete(), recovery.ErrIncomplete)
 }
 
+func TestRecoverNamesChangelogsWithoutAnOffsetGap(t *testing.T) {
+	plan := &recovery.Plan{View: fsm.New().View(), Report: &fsm.RecoveryReport{Topics: []fsm.RecoveredTopic{
+		{Name: "app-store-changelog", Partitions: []fsm.RecoveredPartition{{End: 9}}},
+		{Name: "db-changelog", Partitions: []fsm.RecoveredPartition{{End: 9, OffsetGap: 100}}},
+	}}}
+	var out bytes.Buffer
+	a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
+	require.NoError(t, a.writeRecovery(output.JSON, newRecoverJSON(recovery.Cluster{}, plan, false)))
+	require.Contains(t, out.String(), `"next_offset": 109`)
+	require.Contains(t, out.String(), "topic app-store-changelog gets no offset gap")
+	require.NotContains(t, out.String(), "topic db-changelog gets")
+}
+
 func TestRecoverListsAbortedTransactions(t *testing.T) {
 	plan := &recovery.Plan{
 		View:       fsm.New().View(),

@@ -19,6 +19,8 @@ type statusJSON struct {
 	Shards         []shardJSON     `json:"shards"`
 	OpenMoves      []moveJSON      `json:"open_moves"`
 	LinkFaults     []linkFaultJSON `json:"link_faults"`
+	// UnenforcedACLs is present only if the cluster has ACLs and its security mode is off.
+	UnenforcedACLs int `json:"unenforced_acls,omitempty"`
 	// Addrs is present only with --check-addrs.
 	Addrs []addrJSON `json:"addrs,omitempty"`
 }
@@ -134,7 +136,7 @@ func newStatusJSON(c client.Cluster, r health.Report, moves []client.Move) statu
 		ClusterID: c.ID, ClusterName: c.Name, ObjectStore: c.ObjectStore, AnsweredBy: c.AskedNode, MetadataLeader: c.MetadataLeader,
 		FeatureLevel: c.FeatureLevel, JoiningNodes: append([]string{}, c.JoiningNodes...),
 		Health: newHealthJSON(r, len(c.Shards)), Nodes: []nodeJSON{}, Shards: []shardJSON{}, OpenMoves: newMovesJSON(moves),
-		LinkFaults: []linkFaultJSON{},
+		LinkFaults: []linkFaultJSON{}, UnenforcedACLs: c.UnenforcedACLs,
 	}
 	s.Health.Metadata.Missing = append([]string{}, c.MissingVoters...)
 	for _, f := range c.LinkFaults {

@@ -23,6 +23,9 @@ func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move
 	for _, p := range r.Problems {
 		head.Add("Problem", a.style.Warn(p))
 	}
+	if c.UnenforcedACLs > 0 { // This is not a problem, because a rolling upgrade waits until there are none.
+		head.Add("Security", a.style.Warn("the mode is off, so the cluster ignores its "+output.Count(c.UnenforcedACLs, "ACL")))
+	}
 	addBusyNodes(head, c)
 	addLeadershipLimits(head, c)
 	head.Add("Metadata", a.metadataText(r.Metadata))

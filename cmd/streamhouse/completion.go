@@ -153,6 +153,7 @@ func (a *app) find(cmd *cobra.Command, find finder, args []string, prefix string
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	conn := connection{timeout: completionTimeout, hasAddrFlag: cmd.Flags().Changed("addr")}
+	conn.allowPlaintext = cmd.Flag("allow-plaintext")
 	for name, to := range map[string]*string{
 		"addr": &conn.addr, "profile": &conn.profile, "token-file": &conn.tokenFile,
 		"tls-ca": &conn.tls.CA, "tls-cert": &conn.tls.Cert, "tls-key": &conn.tls.Key,

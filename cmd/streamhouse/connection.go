@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
@@ -34,6 +35,9 @@ type connection struct {
 	tokenFile string
 	format    output.Format
 	timeout   time.Duration
+	// allowPlaintext is the flag of that name, or nil. secret names what the command sends or receives that needs it.
+	allowPlaintext *pflag.Flag
+	secret         string
 	// hasAddrFlag is also set by an empty --addr, which excludes the current profile like any other.
 	hasAddrFlag bool
 	// local is set if the command is about the node on this machine, so that only --profile selects a profile.
@@ -53,6 +57,8 @@ func (c *connection) flags(cmd *cobra.Command, format output.Format, timeout tim
 		"`name` of the profile with the addresses and credentials (default $STREAMHOUSE_PROFILE, or the current profile)")
 	tlsFlags(f, &c.tls)
 	f.StringVar(&c.tokenFile, "token-file", "", "`file` that contains an access token (default $STREAMHOUSE_TOKEN_FILE, or the token in $STREAMHOUSE_TOKEN)")
+	f.Bool(profile.AllowPlaintext, false, "allow tokens and passwords to cross the network without TLS (default $"+envAllowPlaintext+")")
+	c.allowPlaintext = f.Lookup(profile.AllowPlaintext)
 	f.VarP(&c.format, "output", "o", "output format: table, json or value")
 	durationFlag(f, &c.timeout, "timeout", timeout, timeoutHelp)
 }
@@ -90,6 +96,9 @@ func (c *connection) openWithTimeout(a *app, requestTimeout time.Duration) (*cli
 		return client.New(cfg)
 	}
 	if err := t.checkTLS(); err != nil {
+		return nil, err
+	}
+	if cfg.Dial, err = c.guardSecrets(t, a.dial); err != nil {
 		return nil, err
 	}
 	cfg.TLSFiles, cfg.TokenFile, cfg.Token = client.TLSFiles(t.tls), t.tokenFile, t.token

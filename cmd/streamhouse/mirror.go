@@ -22,7 +22,7 @@ Run these commands against the cluster that receives the copy.
 --topics and --groups take regular expressions, each of which must match a whole name.
 Separate several with commas, or repeat the flag. An asterisk in a plain name stands for any
 text, as in a shell.`,
-		`  streamhouse mirror create old --source kafka-1:9092 --topics '.*' --groups '.*'
+		`  streamhouse mirror create old --source kafka-1:9092 --topics '.*'
   streamhouse mirror status old --watch
   streamhouse mirror verify old
   streamhouse mirror promote old`,
@@ -50,9 +50,10 @@ The nodes connect to the source, not this command. For TLS and credentials, --se
 secret in the --mirror-secrets-dir of every node.
 
 By default, a record is deleted here when the source deletes it. A standby should use --keep,
-so that it applies each topic's retention by itself.`,
+so that it applies each topic's retention by itself. It then takes a consumer group over only
+after a promotion, or if --allow-takeover names it.`,
 		Example: `  streamhouse mirror create old --source kafka-1:9092,kafka-2:9092 --topics 'orders.*' --dry-run
-  streamhouse mirror create old --source kafka-1:9093 --secret old --topics '.*' --groups '.*' \
+  streamhouse mirror create old --source kafka-1:9093 --secret old --topics '.*' \
     --acls --registry https://registry:8081`,
 		Args: exactArgs("NAME"),
 		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
@@ -82,8 +83,9 @@ func mirrorSpecFlags(f *pflag.FlagSet, spec *client.MirrorSpec, rate *int) {
 	f.StringVar(&spec.Secret, "secret", "", "`name` of the secret for the source (default: neither TLS nor credentials)")
 	patternsFlag(f, &spec.Topics, "topics", "topics to copy")
 	patternsFlag(f, &spec.ExcludeTopics, "exclude-topics", "topics to leave out although --topics selects them")
-	patternsFlag(f, &spec.Groups, "groups", "consumer groups whose offsets are copied (default: none)")
-	patternsFlag(f, &spec.ExcludeGroups, "exclude-groups", "consumer groups to leave out although --groups selects them")
+	patternsFlag(f, &spec.Groups, "groups", "consumer groups whose offsets are copied (default: those with offsets in a selected topic)")
+	patternsFlag(f, &spec.ExcludeGroups, "exclude-groups", "consumer groups to leave out although they are selected")
+	patternsFlag(f, &spec.AllowTakeover, "allow-takeover", "with --keep, consumer groups that may move here before their topics are promoted")
 	f.BoolVar(&spec.ACLs, "acls", false, "copy the ACLs on topics, consumer groups and transactional IDs")
 	f.BoolVar(&spec.ClusterACLs, "cluster-acls", false, "with --acls, also copy the ACLs on the cluster, which can make a user an administrator")
 	f.BoolVar(&spec.MapCommonNames, "map-common-names", false, "with --acls, give the ACLs of a certificate's subject to the user with its common name, if that is unambiguous")
@@ -116,6 +118,7 @@ var mirrorSpecFlagNames = map[client.MirrorField]string{
 	client.MirrorGroups: "groups", client.MirrorExcludeGroups: "exclude-groups", client.MirrorACLs: "acls", client.MirrorClusterACLs: "cluster-acls",
 	client.MirrorMapCommonNames: "map-common-names", client.MirrorPrincipals: "map-principal", client.MirrorRegistry: "registry",
 	client.MirrorKeep: "keep", client.MirrorInterval: "interval", client.MirrorMaxBytesPerSecond: "max-bytes-per-second",
+	client.MirrorAllowTakeover: "allow-takeover",
 }
 
 // withMirrorFlagNames turns the rejection of a field into a usage error that names the flag.
@@ -150,9 +153,6 @@ func (a *app) writeNewMirror(format output.Format, s *client.MirrorStatus, dryRu
 	summary.Add("To copy", mirrorContentsText(s))
 	if err := a.writeTables(format, j, mirrorTopicNames(s.Topics), summary, topics, groups, a.mirrorNoticesTable(s.Notices)); err != nil {
 		return err
-	}
-	if len(s.Mirror.Spec.Groups) == 0 {
-		a.logf("the offsets of consumer groups are copied only with --groups")
 	}
 	a.logOutcome(dryRun, "created mirror %s; to follow the copy, run: streamhouse mirror status %[1]s --watch", s.Mirror.Name)
 	return nil

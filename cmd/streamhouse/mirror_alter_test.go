@@ -35,10 +35,12 @@ func TestMirrorAlterDeletesOnlyWithConsent(t *testing.T) {
 func TestMirrorAlterNamesOnlyTheGivenFields(t *testing.T) {
 	t.Parallel()
 	s := newMirrorScript(t, &streamhousev1.AlterMirrorResponse{})
-	r := s.mirror("alter old --max-bytes-per-second 0 --unset groups --map-principal User:CN=shop,O=Example=shop --map-principal CN=a=b")
+	r := s.mirror("alter old --max-bytes-per-second 0 --unset groups --allow-takeover a,b " +
+		"--map-principal User:CN=shop,O=Example=shop --map-principal CN=a=b")
 	require.Equal(t, exitOK, r.code, r.stderr)
-	s.requireRequest(0, `name: "old" fields: ["groups", "max_bytes_per_second", "principals"]
-		spec {interval_ms: 2000 principals {key: "User:CN=shop,O=Example" value: "shop"} principals {key: "CN=a" value: "b"}}`)
+	s.requireRequest(0, `name: "old" fields: ["allow_takeover", "groups", "max_bytes_per_second", "principals"]
+		spec {interval_ms: 2000 allow_takeover: ["a", "b"]
+		principals {key: "User:CN=shop,O=Example" value: "shop"} principals {key: "CN=a" value: "b"}}`)
 }
 
 func TestMirrorIsNotCreatedByANodeThatIgnoresExclusions(t *testing.T) {

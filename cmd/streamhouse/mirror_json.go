@@ -38,6 +38,7 @@ type mirrorSpecJSON struct {
 
 	ExcludeTopics  []string          `json:"exclude_topics,omitempty"`
 	ExcludeGroups  []string          `json:"exclude_groups,omitempty"`
+	AllowTakeover  []string          `json:"allow_takeover,omitempty"`
 	MapCommonNames bool              `json:"map_common_names,omitempty"`
 	Principals     map[string]string `json:"principals,omitempty"`
 }
@@ -130,6 +131,7 @@ func newMirrorJSON(m *client.Mirror) mirrorJSON {
 			Source: s.Source, Secret: s.Secret, Topics: s.Topics, Groups: append([]string{}, s.Groups...), ACLs: s.ACLs, ClusterACLs: s.ClusterACLs,
 			Registry: s.Registry, Keep: s.Keep, IntervalMs: s.Interval.Milliseconds(), MaxBytesPerSecond: s.MaxBytesPerSecond,
 			ExcludeTopics: s.ExcludeTopics, ExcludeGroups: s.ExcludeGroups, MapCommonNames: s.MapCommonNames, Principals: s.Principals,
+			AllowTakeover: s.AllowTakeover,
 		},
 	}
 }

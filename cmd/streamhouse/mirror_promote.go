@@ -42,8 +42,8 @@ such as a config that cannot take effect, are warnings. To stop at those too, fi
 
 --force is for a source that is lost. It promotes the topics immediately, and prints the last
 known lag of each partition and what is known to be incomplete. Records that were not copied
-are lost, and their offsets are assigned again. It asks for confirmation on a terminal, and
-otherwise requires --yes.`,
+are lost, and new records get offsets after a gap. It asks for confirmation on a terminal,
+and otherwise requires --yes.`,
 		Example: `  streamhouse mirror promote old --dry-run
   streamhouse mirror promote old --topics 'orders.*'
   streamhouse mirror promote primary --force`,

@@ -21,6 +21,9 @@ func (a *app) mirrorHeading(m *client.Mirror) *output.Rows {
 	if excluded := patternsText(m.Spec.ExcludeTopics, m.Spec.ExcludeGroups); excluded != "" {
 		rows.Add("Excludes", excluded)
 	}
+	if len(m.Spec.AllowTakeover) > 0 {
+		rows.Add("May take over", patternsText(nil, m.Spec.AllowTakeover))
+	}
 	for _, principal := range slices.Sorted(maps.Keys(m.Spec.Principals)) {
 		rows.Add("Maps", principal+" to "+m.Spec.Principals[principal])
 	}
@@ -47,7 +50,7 @@ func patternsText(topics, groups []string) string {
 // mirrorContentsText counts the kinds of things that a mirror is set up to copy.
 func mirrorContentsText(s *client.MirrorStatus) string {
 	parts := []string{output.Count(len(s.Topics), "topic")}
-	if len(s.Mirror.Spec.Groups) > 0 {
+	if len(s.Mirror.Spec.Groups)+len(s.Groups) > 0 {
 		parts = append(parts, output.Count(len(s.Groups), "consumer group"))
 	}
 	if s.Mirror.Spec.ACLs {

@@ -86,9 +86,9 @@ With --value-subject, each value is JSON, and is encoded with a schema of that s
 prefixed with the schema's ID. --key-subject does the same for keys. The command stops at a
 line that does not match the schema, and names the field.
 
-With --delay, each record gets the header streamhouse-deliver-at. A queue that was created with
---delays holds the record back until then. All other consumers see it immediately. The
-command warns if a due time is malformed or too late for the topic, or if a queue ignores it.
+With --delay, each record gets the header streamhouse-deliver-at, and queues hold it back until
+then. All other consumers see it immediately. The command writes nothing if a queue of the
+topic has no delays, and warns if a due time is malformed or too late for the topic.
 
 With --expected-offset, all records are written as one batch, and only if the first one gets
 that offset. Otherwise nothing is written, and the error names the partition's log end
@@ -121,7 +121,7 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
 	wordFlag(fl, &f.acks, "acks", "quorum", "when to acknowledge a write: `quorum` (on disk on a majority of replicas) or durable (in the object store)")
 	numberFlag(fl, &f.expectedOffset, "expected-offset", "", 0, "write only if the partition ends at this `offset`; requires --partition (default: no condition)")
 	fl.StringVar(&f.idempotencyKey, "idempotency-key", "", "`text` that identifies this writer, so that a conditional write can be repeated")
-	durationFlag(fl, &f.delay, "delay", 0, "how long queues with delays hold each record back")
+	durationFlag(fl, &f.delay, "delay", 0, "how long queues hold each record back")
 	schemaChoiceFlags(fl, "key", &f.keySchema)
 	schemaChoiceFlags(fl, "value", &f.valueSchema)
 	avroBytesFlag(fl, &f.valueSchema.AvroBytes, "bare")
@@ -244,6 +244,11 @@ func (a *app) produceFrom(ctx context.Context, cl *client.Client, job *produceJo
 		reader = checked.reader
 	} else if err := a.checkProduce(ctx, job, client.NewAdmin(cl)); err != nil {
 		return err
+	}
+	if job.delay > 0 {
+		if err := requireDelays(ctx, client.NewAdmin(cl), job); err != nil {
+			return err
+		}
 	}
 	job.dueTimes = a.newDueTimeCheck(ctx, client.NewAdmin(cl), job.topic)
 	if job.condition != nil {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -32,7 +34,9 @@ func (a *app) newDueTimeCheck(ctx context.Context, admin *client.Admin, topic st
 		ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
 		defer cancel()
 		t, err := admin.DescribeTopic(ctx, topic)
-		a.warnOfQueuesWithoutDelays(ctx, admin, topic)
+		if problem, _ := findIgnoredDelays(ctx, admin, topic); problem != "" {
+			a.logf("warning: %s", problem)
+		}
 		if err != nil {
 			return fsm.Unlimited
 		}
@@ -65,16 +69,40 @@ func (c *dueTimeCheck) checkValue(value []byte) {
 	}
 }
 
-func (a *app) warnOfQueuesWithoutDelays(ctx context.Context, admin *client.Admin, topic string) {
-	queues, _ := admin.ListQueues(ctx) // An older node has no queues.
+// requireDelays fails if a queue would deliver the records of --delay immediately.
+func requireDelays(ctx context.Context, admin *client.Admin, j *produceJob) error {
+	ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
+	defer cancel()
+	problem, err := findIgnoredDelays(ctx, admin, j.topic)
+	switch {
+	case err != nil:
+		return fmt.Errorf("check that the queues of topic %s have delays: %w", j.topic, err)
+	case problem != "":
+		return errors.New("nothing was written, because " + problem)
+	default:
+		return nil
+	}
+}
+
+// findIgnoredDelays describes the first queue of a topic that has no delays, among those whose configs the caller may
+// see.
+func findIgnoredDelays(ctx context.Context, admin *client.Admin, topic string) (problem string, err error) {
+	queues, err := admin.ListQueues(ctx)
+	if err != nil {
+		return "", err
+	}
 	for _, summary := range queues {
 		if !slices.Contains(summary.Topics, topic) {
 			continue
 		}
-		q, _ := admin.DescribeQueue(ctx, summary.Name) // It has no configs after an error, or without the permission.
+		q, err := admin.DescribeQueue(ctx, summary.Name)
+		if err != nil && !errors.Is(err, client.ErrGroupNotFound) {
+			return "", err
+		}
 		if slices.ContainsFunc(q.Configs, func(c client.QueueConfig) bool { return c.Name == groupconfig.DelayEnable && c.Value == "false" }) {
-			a.logf(`warning: queue %s ignores due times, and delivers the records immediately; enable delays with "streamhouse queue alter %[1]s --delays"`,
-				groupNameText(q.Name))
+			return fmt.Sprintf(`queue %s ignores due times, and delivers the records immediately; `+
+				`enable delays with "streamhouse queue alter %[1]s --delays"`, groupNameText(q.Name)), nil
 		}
 	}
+	return "", nil
 }

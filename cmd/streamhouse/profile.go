@@ -53,6 +53,7 @@ func withProfileFlags(cmd *cobra.Command) *cobra.Command {
 	f.String(profile.TLSCert, "", "client certificate `file`")
 	f.String(profile.TLSKey, "", "private key `file` for --tls-cert")
 	f.String(profile.TokenFile, "", "`file` that contains an access token")
+	f.Bool(profile.AllowPlaintext, false, "allow tokens and passwords to cross the network without TLS")
 	return cmd
 }
 
@@ -121,7 +122,7 @@ func (a *app) profileAlter() *cobra.Command {
 		Args: exactArgs("NAME"),
 		RunE: a.runE(func(_ context.Context, cmd *cobra.Command, args []string) error {
 			if cmd.Flags().NFlag() == 0 {
-				return usagef("nothing to change; specify --addr, --tls-ca, --tls-cert, --tls-key or --token-file")
+				return usagef("nothing to change; specify --addr, --tls-ca, --tls-cert, --tls-key, --token-file or --allow-plaintext")
 			}
 			err := updateProfiles(func(f *profile.File) error {
 				p, err := f.Get(args[0])
@@ -188,7 +189,7 @@ func (a *app) logCurrentProfile(name string) {
 
 // warnOfOverrides names the variables that take precedence over the current profile.
 func (a *app) warnOfOverrides(current string) {
-	for _, name := range []string{envProfile, envAddr, envTLSCA, envTLSCert, envTLSKey, envTokenFile, envToken} {
+	for _, name := range []string{envProfile, envAddr, envTLSCA, envTLSCert, envTLSKey, envTokenFile, envToken, envAllowPlaintext} {
 		if value := os.Getenv(name); current != "" && value != "" && (name != envProfile || value != current) {
 			a.logf("warning: $%s is set, and takes precedence over the current profile", name)
 		}
@@ -232,7 +233,8 @@ type profileJSON struct {
 	TLSKey    string   `json:"tls_key"`
 	TokenFile string   `json:"token_file"`
 	// HasToken is true if the profile holds the token itself, which is never shown.
-	HasToken bool `json:"has_token"`
+	HasToken       bool `json:"has_token"`
+	AllowPlaintext bool `json:"allow_plaintext,omitempty"`
 }
 
 // describeProfile shows the values of an invalid profile as they are in the file, so that the user can correct them.
@@ -246,7 +248,7 @@ func (a *app) describeProfile(f *profile.File, name string) (profileJSON, error)
 		a.logf("warning: %v", err)
 		t = rawTarget(name, p)
 	}
-	return profileJSON{name, name == f.Current(), t.addrs, t.tls.CA, t.tls.Cert, t.tls.Key, t.tokenFile, t.token != ""}, nil
+	return profileJSON{name, name == f.Current(), t.addrs, t.tls.CA, t.tls.Cert, t.tls.Key, t.tokenFile, t.token != "", t.allowPlaintext}, nil
 }
 
 // withOutputFlag registers -o on a command that does not connect to a cluster, and returns cmd.
@@ -317,6 +319,9 @@ $STREAMHOUSE_PROFILE names, or else the current one.`,
 			rows.Add(profile.TokenFile, j.TokenFile)
 			if j.HasToken {
 				rows.Add(profile.Token, "(hidden)")
+			}
+			if j.AllowPlaintext {
+				rows.Add(profile.AllowPlaintext, "true")
 			}
 			return output.Write(a.stdout, format, j, rows, []string{name})
 		}),

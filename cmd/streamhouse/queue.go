@@ -32,9 +32,6 @@ type (
 		Skipped  int64 `json:"skipped"`
 		Deleted  int64 `json:"deleted"`
 		Copied   int64 `json:"copied"`
-
-		Waiting      int64  `json:"waiting,omitempty"`
-		WaitingCause string `json:"waiting_cause,omitempty"`
 	}
 )
 
@@ -43,7 +40,7 @@ func (a *app) queueCommand() *cobra.Command {
 		`Manage queues, which Kafka calls share groups. A queue hands out the records of its topics as
 jobs. A consumer locks a record, and then accepts it, releases it for another attempt, or
 rejects it. To add a job, produce a record to one of the queue's topics.`,
-		`  streamhouse queue create mailer --topic emails --backoff 1s
+		`  streamhouse queue create mailer --topic emails
   streamhouse queue receive mailer -- ./send-mail
   streamhouse queue describe mailer`,
 		a.queueCreate(), a.queueList(), a.queueDescribe(), a.queueAlter(), a.queueReset(), a.queueDelete(),
@@ -175,18 +172,14 @@ key. Other queues skip a copy, but consumer groups see it. A compacted topic get
 COPIED counts the copies among the REQUEUED jobs.
 
 The command covers the letters that exist when it starts, and that no earlier redrive has
-covered. SKIPPED counts the records in the dead-letter topic that are not letters of this
-queue. DELETED counts the letters whose originals are gone, unless a copy was delivered.
+covered. SKIPPED counts duplicate letters. DELETED counts the letters whose originals are
+gone, unless a copy was delivered.
 
-If a job cannot be delivered now, for example because the queue no longer has its topic, the
-letter counts as SKIPPED or DELETED and keeps waiting, and the command warns with the cause.
---skip-undeliverable gives up on such letters, and counts them as SKIPPED. A letter without
-the headers of its job waits until you pass --allow-incomplete.
-
-With --strict, the command exits with 1 if a job is not delivered, and the letters of a deleted
-topic keep waiting if they have copies. All letters remain in the dead-letter topic.`,
+The command exits with 1 if a job is not delivered. If it cannot be delivered now, for example
+because its topic is in the trash, its letter keeps waiting. --skip-undeliverable gives up on
+such letters, and counts them as SKIPPED. A job whose due time is malformed, or whose letter
+lacks its headers, waits until you pass --allow-incomplete.`,
 		Example: `  streamhouse queue redrive mailer
-  streamhouse queue redrive mailer --strict
   streamhouse queue redrive mailer --skip-undeliverable`,
 		Args: exactArgs("QUEUE"),
 		RunE: c.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
@@ -205,36 +198,31 @@ topic keep waiting if they have copies. All letters remain in the dead-letter to
 			if r.Copied > 0 {
 				a.logf("copied %s to the queue's topics, where consumer groups see the copies as new records", output.Count(r.Copied, "job"))
 			}
-			if problem := undeliveredError(r); opts.Strict {
+			if problem := undeliveredError(r); !opts.SkipUndeliverable {
 				err = errors.Join(err, problem)
 			} else if problem != nil {
 				a.logf("warning: %v", problem)
 			}
 			rows := a.newTable("REQUEUED", "SKIPPED", "DELETED", "COPIED")
 			rows.Add(r.Requeued, r.Skipped, r.Deleted, r.Copied)
-			return errors.Join(err, output.Write(a.stdout, c.format, redriveJSON(r), rows, []string{fmt.Sprint(r.Requeued)}))
+			counts := redriveJSON{r.Requeued, r.Skipped, r.Deleted, r.Copied}
+			return errors.Join(err, output.Write(a.stdout, c.format, counts, rows, []string{fmt.Sprint(r.Requeued)}))
 		}),
 	}
 	cmd.Flags().BoolVar(&opts.SkipUndeliverable, "skip-undeliverable", false, "give up on the letters whose jobs cannot be delivered now, so that no later redrive covers them")
-	cmd.Flags().BoolVar(&opts.Strict, "strict", false, "exit with 1 if a job is not delivered")
-	cmd.Flags().BoolVar(&opts.AllowIncomplete, "allow-incomplete", false, "deliver a job without its headers if only such a copy is left")
+	cmd.Flags().Bool("strict", false, "has no effect, because the command always exits with 1 if a job is not delivered")
+	cmd.Flags().BoolVar(&opts.AllowIncomplete, "allow-incomplete", false, "deliver a job although its due time is malformed, or only a copy without its headers is left")
 	c.flags(cmd, output.Table, maxRequestTimeout, "maximum time to wait for each request")
 	return cmd
 }
 
 // undeliveredError describes the jobs that a redrive has not delivered, or returns nil.
 func undeliveredError(r client.RedriveResult) error {
-	switch {
-	case r.Waiting > 0:
-		return fmt.Errorf("a later redrive will retry %s of those that are skipped or deleted; %s",
-			output.Count(r.Waiting, "letter"), r.WaitingCause)
-	case r.Deleted > 0:
-		return fmt.Errorf("%s cannot be delivered, because the topic is deleted, or the original is gone and the letter has no copy; "+
-			"the letters remain in the dead-letter topic, but no later redrive covers them; new letters have copies with %s=true",
-			output.Count(r.Deleted, "job"), groupconfig.DeadLetterCopy)
-	default:
+	if r.Deleted == 0 {
 		return nil
 	}
+	return fmt.Errorf("%s cannot be delivered, because neither the original nor a copy is left; no later redrive covers the letters; "+
+		"new letters have copies with %s=true", output.Count(r.Deleted, "job"), groupconfig.DeadLetterCopy)
 }
 
 // pointToQueue explains the error of "group COMMAND" if the name belongs to a queue.

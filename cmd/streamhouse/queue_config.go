@@ -35,7 +35,7 @@ var queueConfigFlags = []queueConfigFlag{
 	{"delays", groupconfig.DelayEnable, "bool", `hold records back until they are due; see "produce --delay"`, boolChoice("true", "false")},
 	{"order-by-key", groupconfig.Ordering, "bool", "deliver the records of each key one at a time, in order", boolChoice("key", "none")},
 	{"max-unsettled", groupconfig.MaxUnsettled, "int", "number of delayed, blocked and other unsettled records at which a partition is full", nil},
-	{"dead-letter-topic", groupconfig.DeadLetterTopic, "topic", "topic that gets a copy of each record that fails permanently", nil},
+	{"dead-letter-topic", groupconfig.DeadLetterTopic, "topic", "topic that gets a copy of each record that fails permanently, instead of __dead.TOPIC", nil},
 }
 
 func queueStart(text string) (string, error) {
@@ -109,14 +109,16 @@ func (a *app) queueCreate() *cobra.Command {
 		Use:   "create QUEUE --topic TOPIC",
 		Short: "Create a queue",
 		Long: `Create a queue for existing topics. By default, it starts at their first records, locks a
-record for 30 seconds, retries without a backoff, and drops a record after five deliveries.
+record for 30 seconds, and holds delayed records back. It retries a record after one second,
+doubles that wait each time, and makes a dead letter of the record after ten deliveries.
 
-With --dead-letter-topic, it writes a dead letter instead of dropping the record. That topic
-must have the config errors.deadletterqueue.group.enable=true. A letter has the key and the
-value of its record, unless you add --config errors.deadletterqueue.copy.record.enable=false.`,
+The letters of topic TOPIC wait in __dead.TOPIC until "queue redrive" delivers them again.
+--dead-letter-topic names another topic, which must have the config
+errors.deadletterqueue.group.enable=true. To drop failed records instead, pass
+--config errors.deadletterqueue.enable=false.`,
 		Example: `  streamhouse queue create thumbnails --topic uploads --lock 2m
   streamhouse topic create emails-dead --config errors.deadletterqueue.group.enable=true
-  streamhouse queue create mailer --topic emails --backoff 1s --dead-letter-topic emails-dead`,
+  streamhouse queue create mailer --topic emails --dead-letter-topic emails-dead`,
 		Args: exactArgs("QUEUE"),
 	}
 	configs := addQueueConfigFlags(cmd.Flags())
@@ -130,7 +132,7 @@ value of its record, unless you add --config errors.deadletterqueue.copy.record.
 		if len(*topics) == 0 {
 			return usagef("--topic is required")
 		}
-		if impliesCopy(cmd, config) {
+		if impliesCopy(cmd, config) { // A node of an earlier release has another default.
 			config[groupconfig.DeadLetterCopy] = "true"
 		}
 		err = admin.CreateQueue(ctx, args[0], *topics, config)

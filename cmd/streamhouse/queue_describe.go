@@ -11,6 +11,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/units"
 )
 
@@ -288,9 +289,12 @@ func (a *app) writeQueue(q client.Queue) error {
 	}
 	letters := "drops the records that fail permanently"
 	if q.DeadLetterTopic != "" {
-		letters = "writes dead letters to " + groupNameText(q.DeadLetterTopic) // A Kafka client can set any name.
-		if q.DeadLetters != nil {
-			letters = output.Count(*q.DeadLetters, "dead letter") + " to redrive in " + q.DeadLetterTopic
+		where := groupNameText(q.DeadLetterTopic) // A Kafka client can set any name.
+		if fsm.IsLetterTopic(q.DeadLetterTopic) && len(q.Topics) > 1 {
+			where = fsm.LetterTopicName("TOPIC")
+		}
+		if letters = "writes dead letters to " + where; q.DeadLetters != nil {
+			letters = output.Count(*q.DeadLetters, "dead letter") + " to redrive in " + where
 		}
 	}
 	if _, err := fmt.Fprintf(a.stdout, "Queue %s has %s, and %s\n", groupNameText(q.Name), unsettledText(q.QueueSummary), letters); err != nil {

@@ -52,7 +52,7 @@ func dueTimeProblems(n int64) []string {
 	return []string{
 		fmt.Sprintf("%s had a header %s that is malformed, or later than the topic config %s allows",
 			output.Count(n, "record"), client.DeliverAtHeader, fsm.ConfigQueueRetentionMs),
-		"with a dead-letter topic, such a record becomes a dead letter; without one, it runs early or is deleted before it is due",
+		"such a record becomes a dead letter, unless the queue drops its failed records",
 		"a due time must be " + duetime.Forms,
 	}
 }

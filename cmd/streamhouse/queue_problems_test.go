@@ -34,28 +34,37 @@ func TestQueueDescribeExplainsDropsAndWaits(t *testing.T) {
 func TestProduceWarnsOfDueTimesThatWillNotHold(t *testing.T) {
 	s := newShell(t, "plain")
 	s.ok("", "topic", "create", "t", "--config", "queue.retention.ms=864000000")
-	s.ok("", "queue", "create", "delays", "--topic", "t", "--delays")
-	s.ok("", "queue", "create", "eager", "--topic", "plain")
+	s.ok("", "queue", "create", "delays", "--topic", "t")
+	s.ok("", "queue", "create", "eager", "--topic", "plain", "--delays=false")
 	for line, want := range map[string]string{
 		"t --delay 9d":                          "",
 		"t -H streamhouse-deliver-at=978307200": "",
 		"plain":                                 "",
 		"t --delay 11d":                         "raise the topic config queue.retention.ms",
 		"t -H streamhouse-deliver-at=soon":      `cannot use the due time "soon"; streamhouse-deliver-at must be an RFC 3339 time`,
-		"plain --delay 1h":                      "queue eager ignores due times",
+		"plain -H streamhouse-deliver-at=0":     "queue eager ignores due times",
 	} {
 		r := s.run("a\nb\n", strings.Fields("produce "+line)...)
 		require.Equal(t, exitOK, r.code, r.stderr)
 		require.Contains(t, r.stderr, want)
 		require.Equal(t, min(len(want), 1), strings.Count(r.stderr, "warning"), line)
 	}
+}
+
+func TestProduceWritesNoDelayedRecordThatAQueueWouldRunNow(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("", "queue", "create", "eager", "--topic", "t", "--delays=false")
+	r := s.run("a\n", "produce", "t", "--delay", "1h")
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stderr, "queue eager ignores due times")
 	s.node.Before = func(method string) error {
 		if method == "ListQueues" {
 			return errors.New("broken")
 		}
 		return nil
 	}
-	s.ok("a\n", "produce", "plain", "--delay", "1h")
+	require.Equal(t, exitFailed, s.run("a\n", "produce", "t", "--delay", "1h", "--timeout", "1s").code)
+	require.Empty(t, s.ok("", "consume", "t"))
 }
 
 func TestQueueWarnsOfACompactedTopic(t *testing.T) {
@@ -81,14 +90,14 @@ func TestRedriveFailsIfAJobIsGone(t *testing.T) {
 	s.ok("", "queue", "describe", "q") // This request stores the letters.
 	s.cluster.Trim("t", 0, 1)
 	r := s.run("", "queue", "redrive", "q")
-	require.Zero(t, r.code)
+	require.Equal(t, exitFailed, r.code)
 	require.Regexp(t, `COPIED\n1 +0 +1 +0\n`, r.stdout)
-	require.Contains(t, r.stderr, "warning: 1 job cannot be delivered")
+	require.Contains(t, r.stderr, "1 job cannot be delivered")
 
 	s.ok("", "queue", "receive", "q", "-n", "1", "--reject")
 	s.ok("", "queue", "describe", "q")
 	s.cluster.Trim("t", 0, 2)
-	require.Equal(t, exitFailed, s.run("", "queue", "redrive", "q", "--strict").code)
+	require.Contains(t, s.run("", "queue", "redrive", "q", "--skip-undeliverable").stderr, "warning: 1 job cannot be delivered")
 }
 
 func TestRedriveReportsCopiesAndSkipsOnRequest(t *testing.T) {
@@ -102,8 +111,8 @@ func TestRedriveReportsCopiesAndSkipsOnRequest(t *testing.T) {
 		s.cluster.Trim(topic, 0, 1)
 	}
 	r := s.run("", "queue", "redrive", "q")
-	require.Zero(t, r.code)
-	require.Regexp(t, `(?s)copied 1 job .* consumer groups see.*warning: .*is compacted`, r.stderr)
+	require.Equal(t, exitFailed, r.code)
+	require.Regexp(t, `(?s)copied 1 job .* consumer groups see.*is compacted`, r.stderr)
 	r = s.run("", "queue", "redrive", "q", "--strict")
 	require.Equal(t, exitFailed, r.code)
 	require.Contains(t, r.stderr, "is compacted")
@@ -123,7 +132,7 @@ func TestRemovalsSayHowManyRecordsTheyDrop(t *testing.T) {
 
 func TestSecondDeliveryOfACrashedJobIsIsolatedIfItIsTheLast(t *testing.T) {
 	s := newShell(t, "t")
-	s.ok("", "queue", "create", "q", "--topic", "t", "--max-deliveries", "2")
+	s.ok("", "queue", "create", "q", "--topic", "t", "--max-deliveries", "2", "--backoff", "0")
 	s.ok("1\n2\n", "produce", "t")
 	for _, want := range []int{2, 1} {
 		res, err := s.node.Receive(t.Context(), &streamhousev1.ReceiveRequest{Queue: "q", MaxRecords: 2})

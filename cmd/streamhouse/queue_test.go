@@ -82,6 +82,7 @@ func TestQueueCopiesRecordsToLettersUnlessToldOtherwise(t *testing.T) {
 	s := newShell(t, "t")
 	s.ok("", "topic", "create", "dead", "--config", "errors.deadletterqueue.group.enable=true")
 	s.ok("", "queue", "create", "true", "--topic", "t")
+	s.ok("", "queue", "alter", "true", "--unset-config", name) // as if a Kafka consumer had created the queue
 	s.ok("", "queue", "create", "false", "--topic", "t", "--dead-letter-topic", "dead", "--config", name+"=false")
 	for _, want := range []string{"true", "false"} {
 		s.ok("", "queue", "alter", want, "--dead-letter-topic", "dead")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -103,10 +104,26 @@ func (f *schemaImportFlags) source(a *app, address string) (*schemaimport.Source
 	if cfg.TLS, err = f.sourceTLS.Load(); err != nil {
 		return nil, fmt.Errorf("TLS files for the source: %w", err)
 	}
-	if base.Scheme == "http" && cfg.Password+cfg.Token != "" {
-		a.logf("the URL starts with http://, so the credentials for the source are sent without encryption")
+	if base.Scheme != "https" && cfg.Password+cfg.Token != "" {
+		if isThisMachine(base.Hostname()) {
+			cfg.Dial = new(net.Dialer).DialContext // This bypasses any HTTP proxy, which would see the credentials.
+		} else if err := f.checkPlaintextSource(a); err != nil {
+			return nil, err
+		}
 	}
 	return schemaimport.NewSource(cfg), nil
+}
+
+// checkPlaintextSource returns nil if the credentials for the source may cross the network without TLS.
+func (f *schemaImportFlags) checkPlaintextSource(a *app) error {
+	t, err := f.resolve(a)
+	if err != nil {
+		return err
+	}
+	if allowed, err := f.allowsPlaintext(t); allowed || err != nil {
+		return err
+	}
+	return usagef("URL: http:// would reveal the credentials for the source; use https://, or %s", plaintextHint)
 }
 
 func (a *app) importSchemas(ctx context.Context, f *schemaImportFlags, address string) error {

@@ -33,10 +33,11 @@ func (a *app) serverCommand() *cobra.Command {
 Every setting can be specified as a flag, as an environment variable STREAMHOUSE_<NAME>, or
 in a YAML file (--config). Flags override environment variables, which override the file.
 
---check reports the startup errors that can be detected without network access: invalid
+--check reports the startup errors that can be detected without the cluster: invalid
 settings or certificates, an invalid object store URL or region, a data directory that
 belongs to another node, and paths that are not writable, including the files of replicas.
-Run it as the node's user. It changes nothing.`,
+Run it as the node's user. It changes nothing, and contacts the object store only if the URL
+has sse=, to verify the encryption with a temporary object.`,
 		Example: `  streamhouse server --data-dir /var/lib/streamhouse
   streamhouse server --config /etc/streamhouse/node.yaml --log-format json
   streamhouse server --config /etc/streamhouse/node.yaml --check`,

@@ -25,6 +25,8 @@ type target struct {
 	addrs            []string
 	tls              certs.ClientFiles
 	tokenFile, token string
+	// allowPlaintext is the profile's setting; see connection.allowsPlaintext.
+	allowPlaintext bool
 	// profile is the name of the profile that applies, or "".
 	profile string
 }
@@ -120,7 +122,8 @@ func profileTarget(name string, p profile.Profile, dir string) (*target, error) 
 func rawTarget(name string, p profile.Profile) *target {
 	return &target{
 		profile: name, addrs: []string{p[profile.Addr]}, tokenFile: p[profile.TokenFile], token: p[profile.Token],
-		tls: certs.ClientFiles{CA: p[profile.TLSCA], Cert: p[profile.TLSCert], Key: p[profile.TLSKey]},
+		tls:            certs.ClientFiles{CA: p[profile.TLSCA], Cert: p[profile.TLSCert], Key: p[profile.TLSKey]},
+		allowPlaintext: p.AllowsPlaintext(),
 	}
 }
 
@@ -132,7 +135,7 @@ func withAbsolutePaths(p profile.Profile, dir string) (_ profile.Profile, err er
 		case key == profile.Addr && isSocket:
 			socket, err = profile.Abs(socket, dir)
 			value = "unix:" + socket
-		case key != profile.Addr && key != profile.Token && value != "":
+		case key != profile.Addr && key != profile.Token && key != profile.AllowPlaintext && value != "":
 			value, err = profile.Abs(value, dir)
 		}
 		if err != nil {
@@ -145,7 +148,7 @@ func withAbsolutePaths(p profile.Profile, dir string) (_ profile.Profile, err er
 
 // fillFrom takes from a profile the credentials that t lacks.
 func (t *target) fillFrom(p *target) {
-	t.profile, t.tls.CA = p.profile, cmp.Or(t.tls.CA, p.tls.CA)
+	t.profile, t.tls.CA, t.allowPlaintext = p.profile, cmp.Or(t.tls.CA, p.tls.CA), p.allowPlaintext
 	if t.tls.Cert != "" || t.tls.Key != "" {
 		return // A node prefers a token to a certificate, so the profile's token would override the user's choice.
 	}

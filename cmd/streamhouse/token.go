@@ -39,7 +39,7 @@ downtime.`,
 
 func (a *app) tokenCreate() *cobra.Command {
 	var (
-		c        connection
+		c        = connection{secret: "token"}
 		label    string
 		validFor time.Duration
 	)

@@ -276,6 +276,7 @@ func (a *app) topicAlter() *cobra.Command {
 		unset   []string
 		parts   int32
 		compact bool
+		execute bool
 	)
 	cmd := &cobra.Command{
 		Use:   "alter NAME",
@@ -285,16 +286,16 @@ partitions changes which partition a key maps to. It is therefore rejected while
 order by key has unsettled records in the topic, or producers are writing to it. Stop the
 producers, let the queue drain, add the partitions, and then restart the producers.
 
-Earlier releases kept every value of a topic with cleanup.policy=compact. An upgrade deletes
-nothing by itself, so such a topic is compacted only after --enable-compaction. Compaction
-deletes the older values of each key, which cannot be undone. A topic that gets the policy
-after the upgrade does not need the flag.
+A lower retention and the start of compaction delete records, which cannot be undone. If the
+topic has records, the command only describes such a change and fails, until you add --execute.
+With deletion.protection.enable=true, the cluster rejects it in any case.
 
-A lower retention cannot be undone either. With deletion.protection.enable=true, the cluster
-rejects every change that can delete records, as well as trims and the deletion of the topic.`,
-		Example: `  streamhouse topic alter events --config retention.bytes=1000000000
-  streamhouse topic alter events --unset-config retention.ms --partitions 24
-  streamhouse topic alter prices --enable-compaction`,
+Earlier releases kept every value of a topic with cleanup.policy=compact. An upgrade deletes
+nothing by itself, so such a topic is compacted only after --enable-compaction. A topic that
+gets the policy after the upgrade does not need the flag.`,
+		Example: `  streamhouse topic alter events --config retention.bytes=1GB --execute
+  streamhouse topic alter events --unset-config retention.bytes --partitions 24
+  streamhouse topic alter prices --enable-compaction --execute`,
 		Args: exactArgs("NAME"),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 			config, err := parseConfigs(configs)
@@ -305,7 +306,12 @@ rejects every change that can delete records, as well as trims and the deletion 
 				return usagef("nothing to change; specify --config, --unset-config, --partitions or --enable-compaction")
 			}
 			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-				t, err := admin.AlterTopic(ctx, args[0], client.TopicChange{Set: config, Unset: unset, Partitions: parts, EnableCompaction: compact})
+				t, err := admin.AlterTopic(ctx, args[0], client.TopicChange{
+					Set: config, Unset: unset, Partitions: parts, EnableCompaction: compact, Confirm: execute,
+				})
+				if errors.Is(err, client.ErrConfirmationRequired) {
+					return fmt.Errorf("%w; nothing was changed; add --execute to make the change", err)
+				}
 				if err != nil {
 					return err
 				}
@@ -320,6 +326,7 @@ rejects every change that can delete records, as well as trims and the deletion 
 	cmd.Flags().StringArrayVar(&unset, "unset-config", nil, "`KEY` of a config to reset to its default; can be repeated")
 	numberFlag(cmd.Flags(), &parts, "partitions", "", 0, "new number of partitions; can only be increased")
 	cmd.Flags().BoolVar(&compact, "enable-compaction", false, "start compacting a topic whose compaction is held since an upgrade")
+	cmd.Flags().BoolVar(&execute, "execute", false, "make a change that can delete records, instead of only describing it")
 	return c.withFlags(cmd)
 }
 

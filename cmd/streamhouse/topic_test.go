@@ -32,6 +32,19 @@ func TestTopicCommands(t *testing.T) {
 	require.Equal(t, "[]\n", func() string { s.ok("", "topic", "delete", "b"); return s.ok("", "topic", "list", "-o", "json") }())
 }
 
+func TestLowerRetentionNeedsExecute(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("record", "produce", "t")
+	s.ok("", "topic", "alter", "t", "--config", "retention.ms=-1")
+	for _, flags := range []string{"--config retention.ms=90", "--unset-config retention.ms", "--config cleanup.policy=compact"} {
+		r := s.runLine("", "topic alter t "+flags)
+		require.Equal(t, exitFailed, r.code, flags)
+		require.Contains(t, r.stderr, "nothing was changed; add --execute")
+	}
+	require.Contains(t, s.ok("", "topic", "list"), " retention.ms=-1 ")
+	require.Contains(t, s.ok("", "topic", "alter", "t", "--config", "retention.ms=90", "--execute"), " retention.ms=90\n")
+}
+
 func TestTopicErrors(t *testing.T) {
 	s := newShell(t, "a")
 	s.requireFailures(map[string]string{

@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // trimJSON is the output of -o json. Its field names are stable.
@@ -33,6 +34,8 @@ type trimJSON struct {
 	topicID uuid.UUID
 	// protected is true if the topic would reject the trim.
 	protected bool
+	// letters has the offsets below which automatic dead letters are erased, in the partitions that lose no records.
+	letters map[int32]int64
 }
 
 // partitionTrimJSON moves the log start offset of a partition from From to To.
@@ -42,6 +45,8 @@ type partitionTrimJSON struct {
 	To        int64 `json:"to"`
 	Records   int64 `json:"records"`
 	Remaining int64 `json:"remaining"`
+	// gaps holds the offset gaps, which the numbers of records omit.
+	gaps offsetset.Set
 }
 
 func (a *app) topicTrim() *cobra.Command {
@@ -140,6 +145,10 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 	if ends, err = admin.ListOffsets(ctx, topic, client.LogEnd.With(client.ReadUncommitted), numbers...); err != nil {
 		return nil, err
 	}
+	gaps, err := admin.OffsetGaps(ctx, topic, numbers...)
+	if err != nil {
+		return nil, err
+	}
 	plan := &trimJSON{Topic: topic, topicID: t.ID, protected: t.Config[fsm.ConfigDeletionProtection] == "true"}
 	for _, number := range slices.Sorted(maps.Keys(starts)) {
 		from, to := starts[number], max(targets[number], starts[number])
@@ -148,17 +157,42 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 			return nil, fmt.Errorf("--before %d: partition %d ends at offset %d; select partitions with --partition, "+
 				"or delete all records with --before end", offset, number, to)
 		}
-		plan.Partitions = append(plan.Partitions, partitionTrimJSON{number, from, to, to - from, max(ends[number]-to, 0)})
-		plan.Records += to - from
+		p := partitionTrimJSON{Partition: number, From: from, To: to}
+		for _, g := range gaps[number] {
+			p.gaps.Add(g.Start, g.End)
+		}
+		p.Records, p.Remaining = p.gaps.CountMissing(from, to), p.gaps.CountMissing(to, ends[number])
+		plan.Partitions = append(plan.Partitions, p)
+		plan.Records += p.Records
 	}
+	a.planLetterErasure(ctx, admin, plan, at)
 	if plan.Records > 0 && strings.Contains(t.Config[fsm.ConfigCleanupPolicy], "compact") {
 		a.logf("warning: topic %s is compacted, so a key whose newest record is deleted is gone", topic)
 	}
 	return plan, nil
 }
 
+// planLetterErasure extends a trim to the letters whose originals retention has already deleted. A time or a number of
+// records does not say which of those the user means.
+func (a *app) planLetterErasure(ctx context.Context, admin *client.Admin, plan *trimJSON, at client.Position) {
+	name := fsm.LetterTopicName(plan.Topic)
+	if _, err := admin.DescribeTopic(ctx, name); err != nil {
+		return
+	}
+	a.logf("the trim also erases the dead letters in %s whose originals were before the position", name)
+	plan.letters = make(map[int32]int64)
+	for _, part := range plan.Partitions {
+		if offset, isOffset := at.Offset(); isOffset && part.Records == 0 {
+			plan.letters[part.Partition] = offset
+		} else if at == client.LogEnd && part.Records == 0 {
+			plan.letters[part.Partition] = part.To
+		}
+	}
+}
+
 func (p *trimJSON) execute(ctx context.Context, admin *client.Admin) error {
 	before := make(map[int32]int64)
+	maps.Copy(before, p.letters)
 	for _, part := range p.Partitions {
 		if part.Records > 0 {
 			before[part.Partition] = part.To

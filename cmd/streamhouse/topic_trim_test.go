@@ -29,6 +29,18 @@ func newTrimShell(t *testing.T) *shell {
 	return s
 }
 
+func TestTrimReachesLettersWhoseOriginalsHaveExpired(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("a\n", "produce", "t")
+	s.ok("", "queue", "create", "q", "--topic", "t")
+	s.ok("", "queue", "receive", "q", "-n", "1", "--reject")
+	s.cluster.Trim("t", 0, 1)
+	s.ok("", "topic", "trim", "t", "--before", "2020-01-01", "--execute")
+	require.NotContains(t, s.cluster.Calls(), "TrimTopic")
+	require.Contains(t, s.run("", "topic", "trim", "t", "--before", "end", "--execute").stderr, "erases the dead letters in __dead.t")
+	require.Contains(t, s.cluster.Calls(), "TrimTopic")
+}
+
 func TestTrimPreviewsUnlessExecuted(t *testing.T) {
 	s := newTrimShell(t)
 	s.ok("x\n", "produce", "other", "--create", "1")
@@ -110,7 +122,7 @@ func TestTrimSaysWhatItDoesNotKnow(t *testing.T) {
 
 func TestTrimWarnsOfACompactedTopic(t *testing.T) {
 	s := newTrimShell(t)
-	s.ok("", "topic", "alter", "t", "--config", "cleanup.policy=compact")
+	s.ok("", "topic", "alter", "t", "--config", "cleanup.policy=compact", "--execute")
 	require.Contains(t, s.run("", "topic", "trim", "t", "--before", "end").stderr, "warning: topic t is compacted")
 }
 

@@ -126,7 +126,7 @@ func (s *unreadSearch) add(name, kind string, next map[client.TopicPartition]int
 	u := unreadJSON{Name: name, Kind: kind}
 	for _, p := range s.plan.Partitions {
 		if offset, ok := next[client.TopicPartition{Topic: s.plan.Topic, Partition: p.Partition}]; ok {
-			u.Records += max(p.To-max(offset, p.From), 0)
+			u.Records += p.gaps.CountMissing(max(offset, p.From), p.To)
 		}
 	}
 	if u.Records > 0 {

@@ -103,7 +103,11 @@ func (a *app) undeleteTopic(
 		}
 		options.ID = plan.From.ID.String()
 	}
+	options.Confirm = execute
 	restored, err := admin.UndeleteTopic(ctx, name, options)
+	if errors.Is(err, client.ErrConfirmationRequired) {
+		return fmt.Errorf("%w; nothing was restored; correct --config, or add --execute", err)
+	}
 	if err != nil {
 		if options.Replace && options.ID == "" && !isRejection(err) {
 			return fmt.Errorf("%w\nbefore you repeat the command, check %s, because a second restore would undo the first", err, listDeletedCommand)

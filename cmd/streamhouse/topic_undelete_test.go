@@ -121,7 +121,7 @@ func TestUndeleteStopsBeforeRetentionDeletesRecords(t *testing.T) {
 	require.Regexp(t, deletes, s.topic("undelete t").stdout, "every topic that has reached its retention loses a few records")
 
 	for flags, want := range map[string]string{"--execute": deletes, "--config retention.ms=-1": "0 B\n$"} {
-		s.ok("", "topic", "alter", "t", "--config", "retention.ms=1")
+		s.ok("", "topic", "alter", "t", "--config", "retention.ms=1", "--execute")
 		s.ok("", "topic", "delete", "t")
 		r := s.topic("undelete t")
 		require.Equal(t, exitFailed, r.code)

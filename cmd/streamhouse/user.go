@@ -113,7 +113,7 @@ that are already open.`,
 }
 
 func (a *app) userPassword() *cobra.Command {
-	var c connection
+	c := connection{secret: "password"}
 	var file string
 	cmd := &cobra.Command{
 		Use:   "password NAME",
@@ -160,9 +160,9 @@ func (a *app) userDelete() *cobra.Command {
 	return c.withFlags(&cobra.Command{
 		Use: "delete NAME", Aliases: []string{"rm"},
 		Short: "Delete a user",
-		Long: `Delete a user along with its password, tokens and quotas. The user's ACLs remain, and still
-apply to a certificate with the same name. To deny such a certificate, disable the user
-instead.`,
+		Long: `Delete a user along with its password, tokens, quotas and allow ACLs. The cluster rejects
+certificates and JWTs with the user's name until you create the user again. Deny ACLs remain,
+and so do the ACLs that a mirror copies.`,
 		Example: "  streamhouse user delete bob",
 		Args:    exactArgs("NAME"),
 		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
@@ -171,7 +171,7 @@ instead.`,
 			}
 			acls, _ := admin.ListACLs(ctx) // fails if the caller has just deleted its own user
 			if slices.ContainsFunc(acls, func(acl client.ACL) bool { return acl.User == args[0] }) {
-				a.logf("ACLs for %s remain and still apply to a certificate with that name; see streamhouse acl list --user %[1]s", args[0])
+				a.logf("deny ACLs or mirrored ACLs for %s remain, and apply to a new user of that name; see streamhouse acl list --user %[1]s", args[0])
 			}
 			return a.printResult(c.format, map[string]string{"name": args[0]}, "deleted user %s", args[0])
 		}),

@@ -19,3 +19,5 @@ data-dir: /var/lib/streamhouse
 #tls-cert-file: /etc/streamhouse/tls/node.crt
 #tls-key-file: /etc/streamhouse/tls/node.key
 #gossip-key-file: /etc/streamhouse/tls/gossip.key
+# If the node has already run on loopback, it needs a security mode for the network.
+#initial-security: enforce

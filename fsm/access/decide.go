@@ -68,6 +68,9 @@ func (s *State) Decide(user, host string, op Operation, r Resource) (allowed boo
 	if r.Type == Subjects {
 		return s.decideSubject(verdict{user: user, host: host, op: op}, r)
 	}
+	if r.Type == Topics && strings.HasPrefix(r.Name, LetterPrefix) {
+		return s.decideLetters(verdict{user: user, host: host, op: op}, r)
+	}
 	v := s.collect(verdict{user: user, host: host, op: op}, r)
 	return v.result()
 }

@@ -24,6 +24,7 @@ type State struct {
 	users  persistent.SortedMap[string, *User]
 	admins int                                   // number of administrators that are not disabled
 	tokens persistent.Map[string, *metav1.Token] // by id
+	bans   bans
 	acls   *aclSet
 	quotas persistent.SortedMap[string, map[QuotaKind]float64] // by user
 }
@@ -32,6 +33,7 @@ type State struct {
 func New() *State {
 	return &State{
 		mode: Off, users: persistent.NewSortedMap[string, *User](), tokens: persistent.NewMap[string, *metav1.Token](),
+		bans: bans{names: persistent.NewMap[string, struct{}]()},
 		acls: &aclSet{}, quotas: persistent.NewSortedMap[string, map[QuotaKind]float64](),
 	}
 }
@@ -46,7 +48,7 @@ func (s *State) Apply(c *metav1.ChangeAccess) (*State, error) {
 	}
 	next := *s
 	for _, step := range []func(*metav1.ChangeAccess) error{
-		next.putUsers, next.deleteUsers, next.setScram, next.changeTokens, next.changeACLs, next.setQuotas, next.setMode,
+		next.putUsers, next.deleteUsers, next.banUsers, next.setScram, next.changeTokens, next.changeACLs, next.setQuotas, next.setMode,
 	} {
 		if err := step(c); err != nil {
 			return nil, err
@@ -86,6 +88,9 @@ func (s *State) Changes() []*metav1.ChangeAccess {
 	for u := range s.Users() {
 		put := &metav1.PutUser{Name: u.Name, Admin: &u.Admin, Disabled: &u.Disabled, CreatedMs: u.CreatedMs, CreationId: u.creationID}
 		all = append(all, &metav1.ChangeAccess{PutUsers: []*metav1.PutUser{put}, SetScram: u.Scram, AddTokens: u.Tokens})
+	}
+	if names := s.bans.oldestFirst; len(names) > 0 {
+		all = append(all, &metav1.ChangeAccess{BanUsers: names})
 	}
 	for acls := s.ACLs(); len(acls) > 0; {
 		n := 0

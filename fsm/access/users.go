@@ -126,6 +126,7 @@ func (s *State) putUsers(c *metav1.ChangeAccess) error {
 			return reason.Invalid("user", "the cluster has reached the limit of %d users", maxUsers)
 		default:
 			u = User{Name: put.GetName(), CreatedMs: put.GetCreatedMs(), creationID: put.GetCreationId()}
+			s.bans = s.bans.without(u.Name)
 		}
 		s.countAdmin(&u, -1)
 		if put.Admin != nil {

@@ -43,10 +43,13 @@ type Share struct {
 	// Delay enables the header that gives a record a due time.
 	Delay      bool
 	OrderByKey bool
-	// DeadLetterTopic is empty if dead records are dropped. It need not pass CheckUsable. CopyRecord adds the key and the
-	// value to a dead letter.
+	// DeadLetterTopic is the topic that the group names, if any. It need not pass CheckUsable. CopyRecord adds the key and
+	// the value to the letters in that topic.
 	DeadLetterTopic string
 	CopyRecord      bool
+	// DropFailed drops dead records if the group names no topic. RetainLetters keeps the letters in the automatic
+	// dead-letter topics until their redrive, instead of letting them expire with their originals.
+	DropFailed, RetainLetters bool
 }
 
 // ShareOf interprets the configs of a share group.
@@ -69,11 +72,13 @@ func ShareOf(config map[string]string) Share {
 		OrderByKey:      v.text(Ordering) == "key",
 		DeadLetterTopic: v.text(DeadLetterTopic),
 		CopyRecord:      v.text(DeadLetterCopy) == "true",
+		DropFailed:      v.text(DeadLetterEnable) == "false",
+		RetainLetters:   v.text(DeadLetterRetain) == "true",
 	}
 }
 
 // Waits reports whether the configs make records wait for a due time, a backoff or a dead letter. Retention keeps such
-// records.
+// records. Automatic letters do not count, because they must not change what the consumers of a Kafka share group see.
 func (s *Share) Waits() bool { return s.Delay || s.Backoff > 0 || s.DeadLetterTopic != "" }
 
 // Plain reports whether records are delivered and retried as with Kafka's defaults.

@@ -34,6 +34,9 @@ const (
 	DelayEnable  = "share.delay.enable"
 	Ordering     = "share.ordering"
 	MaxUnsettled = "share.partition.max.unsettled.records"
+
+	DeadLetterEnable = "errors.deadletterqueue.enable"
+	DeadLetterRetain = "errors.deadletterqueue.retain.enable"
 )
 
 // Type is the type of a config's value.
@@ -88,6 +91,9 @@ var definitions = map[string]definition{
 	DelayEnable:  {kind: Bool, defaultValue: "false", extension: true},
 	Ordering:     {kind: String, defaultValue: "none", check: oneOf("none", "key"), extension: true},
 	MaxUnsettled: {defaultValue: strconv.Itoa(defaultMaxUnsettled), min: 100, max: maxUnsettled, extension: true},
+
+	DeadLetterEnable: {kind: Bool, defaultValue: "true", extension: true},
+	DeadLetterRetain: {kind: Bool, defaultValue: "false", extension: true},
 
 	// These configs have no effect. They are stored and reported so that tools can copy them.
 	"consumer.assignment.interval.ms":    {defaultValue: "1000"},

@@ -11,15 +11,17 @@ import (
 	"github.com/streamhouse/streamhouse/integration/simulation/kafka"
 )
 
-// hostTenant creates, uses and deletes a user, a topic, a queue and a mirror. Their names are never used again. The tenant
-// abandons its producers, transactional ids and consumer groups, as applications do, so the cluster must expire them.
+// hostTenant creates, uses and deletes a user, a topic, a queue and a mirror. Their names are never used again, except
+// for the user's, because the cluster remembers more deleted users than a run has rounds. The tenant abandons its
+// producers, transactional ids and consumer groups, as applications do, so the cluster must expire them.
 func (w *workload) hostTenant(ctx context.Context, name string) {
-	acl := client.ACL{User: name, ResourceType: "topic", Name: name, Operation: "all"}
-	w.must(w.admin.CreateUser(ctx, name, false))
-	token, _, err := w.admin.CreateToken(ctx, name, name, time.Hour)
+	const user = "tenant"
+	acl := client.ACL{User: user, ResourceType: "topic", Name: name, Operation: "all"}
+	w.must(w.admin.CreateUser(ctx, user, false))
+	token, _, err := w.admin.CreateToken(ctx, user, name, time.Hour)
 	w.must(err)
 	w.must(w.admin.AddACLs(ctx, acl))
-	w.must(w.admin.SetQuotas(ctx, client.Quota{User: name, Kind: "produce-bytes", PerSecond: 1 << 20}))
+	w.must(w.admin.SetQuotas(ctx, client.Quota{User: user, Kind: "produce-bytes", PerSecond: 1 << 20}))
 	w.createTopic(ctx, w.admin, name, nil)
 	w.createQueue(ctx, name, name)
 
@@ -29,8 +31,7 @@ func (w *workload) hostTenant(ctx context.Context, name string) {
 
 	w.must(w.admin.DeleteQueue(ctx, name))
 	w.must(w.admin.DeleteTopic(ctx, name))
-	_, err = w.admin.RemoveACLs(ctx, acl)
-	w.must(errors.Join(err, w.admin.DeleteUser(ctx, name)))
+	w.must(w.admin.DeleteUser(ctx, user))
 }
 
 func (w *workload) useMirror(ctx context.Context, name string) {

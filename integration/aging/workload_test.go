@@ -89,7 +89,9 @@ func (w *workload) setUp(ctx context.Context) {
 	// A limit on the size, unlike one on the age, keeps the same data however much time passes between two rounds.
 	limited := map[string]string{"retention.ms": "-1", "retention.bytes": "4096"}
 	w.createTopic(ctx, w.admin, eventsTopic, limited)
-	w.createTopic(ctx, w.admin, lettersTopic, map[string]string{"retention.ms": "2000", "errors.deadletterqueue.group.enable": "true"})
+	w.createTopic(ctx, w.admin, lettersTopic, map[string]string{
+		"retention.ms": "2000", "queue.retention.ms": "2000", "errors.deadletterqueue.group.enable": "true",
+	})
 	w.createTopic(ctx, w.admin, tableTopic, map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "2000"})
 	w.createTopic(ctx, w.sourceAdmin, mirroredTopic, limited)
 	w.createQueue(ctx, lastingQueue, eventsTopic)
@@ -139,7 +141,9 @@ func (w *workload) createTopic(ctx context.Context, admin *client.Admin, name st
 }
 
 func (w *workload) createQueue(ctx context.Context, name, topic string) {
-	w.must(w.admin.CreateQueue(ctx, name, []string{topic}, map[string]string{"errors.deadletterqueue.topic.name": lettersTopic}))
+	w.must(w.admin.CreateQueue(ctx, name, []string{topic}, map[string]string{
+		"errors.deadletterqueue.topic.name": lettersTopic, "share.retry.backoff.ms": "0",
+	}))
 }
 
 func (w *workload) createMirror(ctx context.Context, name, topic string) {

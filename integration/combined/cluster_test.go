@@ -159,7 +159,7 @@ func (c *cluster) awaitSealing() {
 // awaitUnsealing makes the archive a compacted topic, and waits until entries have left their pages.
 func (c *cluster) awaitUnsealing() {
 	require.NoError(c.t, c.poll(func(ctx context.Context) error {
-		req := &streamhousev1.AlterTopicRequest{Name: archiveTopic, SetConfig: map[string]string{"cleanup.policy": "compact"}}
+		req := &streamhousev1.AlterTopicRequest{Name: archiveTopic, SetConfig: map[string]string{"cleanup.policy": "compact"}, Confirm: true}
 		_, alterErr := c.Nodes[0].AlterTopic(ctx, req)
 		entries, err := c.Sum(ctx, "streamhouse_history_unsealed_segments_total", nil)
 		if err = errors.Join(alterErr, err); err == nil && entries == 0 {

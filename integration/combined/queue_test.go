@@ -19,7 +19,7 @@ import (
 // the delivery limit is too high for faults to drop a record.
 func (w *workload) createQueue(library string) {
 	require.NoError(w.t, w.cluster.admin.CreateQueue(w.t.Context(), groupOf(library+"/worker"), roles["worker"].reads,
-		map[string]string{groupconfig.LockDurationMs: "3000", groupconfig.DeliveryLimit: "1000"}))
+		map[string]string{groupconfig.LockDurationMs: "3000", groupconfig.DeliveryLimit: "1000", groupconfig.BackoffMs: "0"}))
 }
 
 // updateQueuePositions sets a worker's positions to the start offsets of its queue, because it reads in no order.

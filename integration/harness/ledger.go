@@ -15,6 +15,7 @@ import (
 	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // Ledger tracks which records of a topic were acknowledged, and compares them with the records that nodes serve. It is
@@ -195,6 +196,10 @@ func (l *Ledger) compareDigest(node string, partition int32, end int64, sum stri
 // verifyPartition reads a partition up to end and returns a digest of it.
 func (l *Ledger) verifyPartition(ctx context.Context, n *Node, partition int32, end int64) (string, error) {
 	v := l.newCheck(partition)
+	var err error
+	if v.gaps, err = n.OffsetGaps(ctx, l.Topic, partition); err != nil {
+		return "", err
+	}
 	if err := n.ReadBack(ctx, l.Topic, partition, end, v.checkRecord); err != nil {
 		return "", err
 	}
@@ -228,6 +233,7 @@ func (l *Ledger) checkAcked(v *partitionCheck, end int64) (string, error) {
 type partitionCheck struct {
 	partition int32
 	next      int64
+	gaps      offsetset.Set
 	found     map[source][]int64
 	sum       hash.Hash
 	tolerated func(value string) bool
@@ -239,7 +245,7 @@ func (l *Ledger) newCheck(partition int32) *partitionCheck {
 
 // checkRecord checks the next record of the partition.
 func (v *partitionCheck) checkRecord(r *streamhousev1.ConsumedRecord) error {
-	if r.GetOffset() != v.next {
+	if v.next = v.gaps.Skip(v.next); r.GetOffset() != v.next {
 		return fmt.Errorf("NONCONSECUTIVE OFFSET: got offset %d, want %d", r.GetOffset(), v.next)
 	}
 	v.next++

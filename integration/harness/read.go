@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // readBytes is the size limit of one Consume request.
@@ -26,6 +27,22 @@ func (n *Node) HighWatermarks(ctx context.Context, topic string) (map[int32]int6
 		return err
 	})
 	return ends, err
+}
+
+// OffsetGaps returns the offsets of a partition that recoveries and forced promotions have skipped. It needs no leader.
+func (n *Node) OffsetGaps(ctx context.Context, topic string, partition int32) (gaps offsetset.Set, _ error) {
+	err := Retry(ctx, []*Client{n.Client}, func(ctx context.Context, c *Client) error {
+		resp, err := c.ListOffsets(ctx, &streamhousev1.ListOffsetsRequest{
+			Topic: topic, Partitions: []int32{partition}, Position: &streamhousev1.ListOffsetsRequest_Earliest{Earliest: true},
+		})
+		for _, o := range resp.GetOffsets() {
+			for _, g := range o.GetGaps() {
+				gaps.Add(g.GetStartOffset(), g.GetEndOffset())
+			}
+		}
+		return err
+	})
+	return gaps, err
 }
 
 // Read calls f for each record of a partition in the offset range [from, to).

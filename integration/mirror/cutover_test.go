@@ -89,11 +89,16 @@ func (c *target) startPromotion(name string) {
 
 func (s *side) startCounter(name, classes string) *harness.Process {
 	s.t.Helper()
-	dir := s.t.TempDir()
+	return s.startCounterIn(name, classes, s.t.TempDir(), "memory")
+}
+
+// startCounterIn starts the counter with a state directory and a kind of store, which is "memory" or "persistent".
+func (s *side) startCounterIn(name, classes, dir, store string) *harness.Process {
+	s.t.Helper()
 	return harness.Start(s.t, harness.Command{
 		Name: name, Path: "java", LogPath: filepath.Join(s.t.ArtifactDir(), name+".log"),
 		Args: append(kafka.QuickJVM(), "-Dlog4j2.level=WARN", "-Djava.io.tmpdir="+dir, "-cp", classes+":"+kafka.ClassPath(s.t),
-			"Counter", strings.Join(s.addrs, ","), dir),
+			"Counter", strings.Join(s.addrs, ","), dir, store),
 	})
 }
 

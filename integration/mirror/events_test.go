@@ -155,7 +155,12 @@ func TestTopicsAreOrphanedWhenTheirOriginIsGone(t *testing.T) {
 	}
 	c.createMirror("old", src, "--topics", ".*")
 	c.awaitCopied("old", src, "deleted", "recreated", "kept")
-	require.Empty(t, c.status("old").GetNotices(), "Kafka's default configs need no attention")
+	c.awaitStatus("old", "Kafka's default configs need no attention", func(status *streamhousev1.GetMirrorResponse) error {
+		if notices := status.GetNotices(); len(notices) > 0 {
+			return fmt.Errorf("got the notices %v", notices)
+		}
+		return nil
+	})
 
 	deleted, err := src.admin.DeleteTopics(t.Context(), "deleted", "recreated")
 	require.NoError(t, errors.Join(err, deleted.Error()))
@@ -184,7 +189,7 @@ func TestTopicsAreOrphanedWhenTheirOriginIsGone(t *testing.T) {
 	require.Nil(t, topicStatus(c.status("old"), "foreign"))
 	c.promote("old", "--force", "--yes")
 	c.write("kept", 0, 1)
-	require.Equal(t, []int64{11}, c.ends("kept"))
+	require.Len(t, c.read("kept")[0], 11)
 }
 
 func TestOversizedBatchStopsOnlyItsTopic(t *testing.T) {

@@ -204,6 +204,10 @@ func TestGroupsMoveFromKafka(t *testing.T) {
 			source, brokers := startSource(t, kafka.Options{Old: name == "old"})
 			m := mirrorGroups(source, startTarget(t, harness.Options{Nodes: 1}))
 			m.checkRollingRestart(protocols...)
+			out, err := m.tryRun("mirror", "promote", "old")
+			require.Error(t, err)
+			require.Contains(t, out+err.Error(), "has committed at the source")
+			m.run("mirror", "alter", "old", "--exclude-groups", strings.Join(protocols, ","))
 			m.checkReaders()
 			m.checkTransaction()
 			consumeNext(t, m.joinGroup("unknown at the source"), 0)
@@ -301,4 +305,15 @@ func TestGroupsOfTwoClustersMoveOneAfterTheOther(t *testing.T) {
 	c.run(create...)
 	c.promote("second")
 	require.Equal(t, []int64{7}, c.committed("billing", "invoices"))
+}
+
+func TestMirrorWithoutGroupPatternsKeepsEveryGroupsPlace(t *testing.T) {
+	single := harness.Options{Nodes: 1, Plaintext: true}
+	source, c := startTarget(t, single), startTarget(t, single)
+	source.createTopic(groupTopic, 1)
+	source.write(groupTopic, 0, 100)
+	source.commit("billing", groupTopic, 40)
+	c.createMirror("old", source.side, "--topics", groupTopic)
+	c.promote("old")
+	require.Equal(t, []int64{40}, c.committed("billing", groupTopic))
 }

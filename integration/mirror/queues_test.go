@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -97,5 +98,5 @@ func TestQueueFailoverRepeatsNoJobBehindADelayedOne(t *testing.T) {
 	primary.KillAll()
 	standby.promote("primary", "--force", "--yes")
 	standby.write(name, 0, 1)
-	require.EqualValues(t, 1+accepted, standby.work(name, name, 1))
+	require.EqualValues(t, 1+accepted+2*fsm.OffsetGap, standby.work(name, name, 1))
 }

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -86,7 +85,7 @@ func TestFailoverAndFailback(t *testing.T) {
 	ackedByPrimary := f.orders()
 	f.page.follow("Fail over")
 	restoreBucket() // The uploads that were in flight must not reach the promoted topics.
-	ends := map[string][]int64{"orders": f.standby.ends("orders"), "invoices": f.standby.ends("invoices")}
+	ends := map[string][]int64{"orders": f.standby.copiedEnds("primary", "orders"), "invoices": f.standby.copiedEnds("primary", "invoices")}
 	require.Positive(t, slices.Min(f.standby.committed("billing", "orders")), "the group would start from the beginning")
 	producer, billing = f.startApplications(f.standby)
 	newSchema := registerAvro(t, f.standby.Cluster, "invoices-value", `"null"`)
@@ -132,7 +131,7 @@ func TestFailbackAfterATrim(t *testing.T) {
 	f.page.follow("Start the mirror")
 	f.standby.awaitCopied("primary", f.primary.side, "orders")
 	f.standby.run("mirror", "promote", "primary", "--force", "--yes")
-	ends := map[string][]int64{"orders": f.standby.ends("orders"), "invoices": f.standby.ends("invoices")}
+	ends := map[string][]int64{"orders": f.standby.copiedEnds("primary", "orders"), "invoices": f.standby.copiedEnds("primary", "invoices")}
 	f.primary.write("orders", 0, 100)
 	f.primary.trim("orders", 0, 150)
 	f.standby.trim("orders", 0, ends["orders"][0]) // Both sides then have the same records below the end of the copy.
@@ -250,17 +249,9 @@ func TestRecoveredStandbyResumes(t *testing.T) {
 	orders, invoices := f.orders(), slices.Concat(f.standby.read("invoices")...)
 
 	f.standby.KillAll()
-	f.standby.Nodes[0].Wipe()
 	require.NoError(t, f.order(t.Context(), f.primary.client, 3000))
 	f.primary.commit("billing", "orders", 2500, 2600, 2700)
-	cmd := exec.CommandContext(t.Context(), harness.Binary(t), "cluster", "recover", "--object-store", f.standby.ObjectStore(), "--settle", "1s", "--execute")
-	cmd.Env = append(harness.ChildEnv(), harness.S3Env()...)
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	t.Logf("$ streamhouse cluster recover --execute\n%s", out)
-	require.Contains(t, string(out), "the recovery pauses mirror primary")
-	f.standby.start()
-	f.standby.side = connect(t, f.standby.addrs, f.standby.opts...)
+	require.Contains(t, f.standby.loseAndRecover(), "the recovery pauses mirror primary")
 
 	f.standby.awaitState("primary", "orders", "paused")
 	f.standby.awaitState("primary", "invoices", "promoted")

@@ -49,7 +49,7 @@ func TestStreamsFailsOverUnderLag(t *testing.T) {
 	brokers.Kill(1)
 	app.Kill()
 	c.promote("old", "--force", "--yes")
-	copied, offset := c.ends(output)[0], c.committed("relay", input)[0]
+	copied, offset := c.copiedEnds("old", output)[0], c.committed("relay", input)[0]
 	require.Less(t, copied, int64(burst), "the output must lag at the failover")
 
 	c.startRelay("streams-after", classes)

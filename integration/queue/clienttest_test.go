@@ -141,8 +141,9 @@ func (u *queueUser) letters() (all []string) {
 		got, err := u.c.Receive(ctx, topic, client.ReceiveOptions{MaxRecords: 100, MaxWait: time.Second})
 		require.NoError(u.t, err)
 		for _, d := range got {
-			// These depend on when the job was produced.
-			headers := slices.DeleteFunc(d.Headers, func(h client.Header) bool { return h.Key == "__dlq.original.id" || h.Key == "__dlq.original.timestamp" })
+			// These depend on when and where the job was produced.
+			varying := []string{"__dlq.original.id", "__dlq.original.timestamp", "__dlq.original.topic.id"}
+			headers := slices.DeleteFunc(d.Headers, func(h client.Header) bool { return slices.Contains(varying, h.Key) })
 			all = append(all, fmt.Sprintf("%q %q %q", d.Key, d.Value, headers))
 		}
 	}

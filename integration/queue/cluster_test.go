@@ -89,11 +89,12 @@ func (c *cluster) queues(node int) streamhousev1.QueueServiceClient {
 	return streamhousev1.NewQueueServiceClient(c.Nodes[node].Conn)
 }
 
-// createQueue creates a topic and a queue of the same name. Its locks are long unless the config says otherwise.
+// createQueue creates a topic and a queue of the same name. Its locks are long and its retries immediate, unless the
+// config says otherwise.
 func (c *cluster) createQueue(name string, partitions int32, config map[string]string) {
 	c.t.Helper()
 	c.CreateTopic(name, partitions, nil)
-	all := map[string]string{groupconfig.LockDurationMs: longLock}
+	all := map[string]string{groupconfig.LockDurationMs: longLock, groupconfig.BackoffMs: "0"}
 	maps.Copy(all, config)
 	require.NoError(c.t, c.admin.CreateQueue(callContext(c.t), name, []string{name}, all))
 }

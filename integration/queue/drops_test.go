@@ -19,8 +19,8 @@ func TestDropsReachTheClientAndTheEvents(t *testing.T) {
 	require.NoError(t, err)
 	_, err = admin.CreateTopic(t.Context(), "timers", 1, nil)
 	require.NoError(t, err)
-	require.NoError(t, admin.CreateQueue(t.Context(), "timed", []string{"timers"}, map[string]string{groupconfig.DelayEnable: "true"}))
-	for _, due := range []string{"soon", "0", "0"} {
+	require.NoError(t, admin.CreateQueue(t.Context(), "timed", []string{"timers"}, map[string]string{groupconfig.DeadLetterEnable: "false"}))
+	for _, due := range []string{"soon", "0", "0", "0"} {
 		require.NoError(t, producer.ProduceSync(t.Context(), &client.Record{Topic: "timers", Headers: []client.Header{{Key: client.DeliverAtHeader, Value: []byte(due)}}}))
 	}
 	var got []client.Delivery
@@ -30,13 +30,17 @@ func TestDropsReachTheClientAndTheEvents(t *testing.T) {
 	}
 	_, err = c.native.Settle(t.Context(), "timed", client.Settlement{Receipt: got[0].Receipt, Action: client.SettleReject})
 	require.NoError(t, err)
+	require.Eventually(t, func() bool { // A record with a malformed due time is dead before it is dropped.
+		q, _ := admin.DescribeQueue(t.Context(), "timed") // The next poll retries.
+		return q.Dropped.Failed == 2
+	}, 2*time.Minute, 100*time.Millisecond)
 	resets, err := admin.ResetQueue(t.Context(), "timed", client.QueueReset{To: client.LogEnd})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, resets[0].Skipped)
 
 	q, err := admin.DescribeQueue(t.Context(), "timed")
 	require.NoError(t, err)
-	require.Equal(t, client.QueueDrops{Failed: 1, Skipped: 2, Last: q.Partitions[0].Dropped.Last}, q.Dropped)
+	require.Equal(t, client.QueueDrops{Failed: 2, Skipped: 2, Last: q.Partitions[0].Dropped.Last}, q.Dropped)
 	require.NotZero(t, q.Dropped.Last)
 	require.EqualValues(t, 1, q.UnusableDueTimes)
 	awaitEvent := func(prefix string) {

@@ -13,13 +13,14 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/integration/harness"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
 // After all disks are lost, a queue repeats only its unsettled record, keeps its dead letters, and skips no record
-// that replaces a lost one.
+// that follows the lost ones.
 func TestRecoveryFromBucket(t *testing.T) {
 	const jobs, rejected, firstUnsettled, lost = 100, 10, 40, 20
 	c := startCluster(t, harness.Options{Flags: map[string]string{"upload-interval": "500ms", "object-grace": "5s"}})
@@ -69,7 +70,7 @@ func TestRecoveryFromBucket(t *testing.T) {
 
 	c = c.in(t) // The old producer is not valid anymore.
 	c.produce("jobs", 5)
-	require.EqualValues(t, jobs, c.receive("ahead", 5)[0].Offset)
+	require.EqualValues(t, jobs+fsm.OffsetGap, c.receive("ahead", 5)[0].Offset)
 	require.Len(t, c.finish("jobs", c.startWorker("java", "jobs")).counts, 5)
 	t.Logf("restarted at offset %d of %d and repeated %d jobs; 1 dead letter redriven; a start offset of %d was lowered to %d",
 		firstUnsettled, jobs, len(again), jobs+lost, jobs)

@@ -75,7 +75,9 @@ func (s *sim) setCleanupPolicy(ctx context.Context, r *rand.Rand, policy string)
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	err := s.onAnyNode(ctx, r, func(ctx context.Context, nc *nodeClient) error {
-		_, err := nc.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: compactedTopic.name, SetConfig: map[string]string{fsm.ConfigCleanupPolicy: policy}})
+		_, err := nc.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{
+			Name: compactedTopic.name, SetConfig: map[string]string{fsm.ConfigCleanupPolicy: policy}, Confirm: true,
+		})
 		return err
 	})
 	if err != nil {

@@ -35,6 +35,7 @@ func (x *mirrorRun) mirrors() streamhousev1.MirrorServiceClient {
 func (x *mirrorRun) createMirror(ctx context.Context) error {
 	spec := &streamhousev1.MirrorSpec{
 		Topics: x.mover.topics, Groups: []string{pipelineGroup, movingGroup}, Keep: x.plan.Keep, IntervalMs: x.plan.Interval.Milliseconds(),
+		AllowTakeover: []string{".*"},
 	}
 	if x.app != nil {
 		spec.Topics, spec.Groups = slices.Concat(spec.Topics, x.app.Topics()), append(spec.Groups, applicationGroup)
@@ -113,6 +114,9 @@ func (x *mirrorRun) force(ctx context.Context) error {
 		x.mover.count(laggingPromotions)
 	}
 	for t := range before.MirrorTopics(mirrorName) {
+		if t.Mirrored() {
+			x.forcedTopics.Store(t.Name, true)
+		}
 		if t.Mirror.GetFault() != fsm.FaultNone && slices.Contains(x.mover.topics, t.Name) {
 			x.mover.count(stoppedTopics)
 		}
@@ -134,6 +138,12 @@ func (x *mirrorRun) checkEnds(context.Context) (err error) {
 			err = errors.Join(err, fmt.Errorf("%s: %s starts at offset %d, which the source has not reached", history.Lost, p, start))
 		case start > initialTrim:
 			x.mover.count(followedTrims)
+		}
+		view := x.c.Metadata()
+		if _, forced := x.forcedTopics.Load(p.Topic); forced {
+			if next, lost := view.FirstLoggedOffset(manifestOf(view, p)), x.log.CommittedEnd(p, false); next < lost {
+				err = errors.Join(err, fmt.Errorf("%s: %s continues at offset %d, but its source had reached %d", history.Reused, p, next, lost))
+			}
 		}
 		if lag := x.lag(p); lag > 0 && !x.plan.Force {
 			err = errors.Join(err, fmt.Errorf("%s: a planned promotion has left %d offsets of %s at the source", history.Lost, lag, p))

@@ -66,7 +66,7 @@ func (x *mirrorRun) readRepeatedly(ctx context.Context, node int, r *rand.Rand) 
 		p := writerPartitions[r.IntN(len(writerPartitions))]
 		from := x.give(p, 0)
 		if r.IntN(2) == 0 {
-			from = r.Int64N(from + 1)
+			from = earlierOffset(r, from)
 		}
 		attemptCtx, cancel := context.WithTimeout(ctx, time.Second)
 		_, err := x.readCopy(attemptCtx, []*kafka.Client{nil, c}[r.IntN(2)], node, p, from)

@@ -49,6 +49,8 @@ type mirrorRun struct {
 	sourceReady, sourceIdle chan struct{}
 	// promoted is set once the operator has seen the promotion finish in the current recovery epoch.
 	promoted atomic.Bool
+	// forcedTopics holds the names of the topics that the operator has promoted by force.
+	forcedTopics sync.Map
 	// trimmed is the highest log start offset that was requested for trimmedPartition at the source.
 	trimmed atomic.Int64
 

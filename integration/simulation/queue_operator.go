@@ -87,7 +87,7 @@ func (x *queueRun) redrive(ctx context.Context, nc *nodeClient, q *history.Queue
 		return err
 	}
 	q.Redriving()
-	for req := (&streamhousev1.RedriveQueueRequest{Name: q.Name, Strict: true}); ; {
+	for req := (&streamhousev1.RedriveQueueRequest{Name: q.Name}); ; {
 		resp, err := nc.queues.RedriveQueue(ctx, req)
 		if err != nil {
 			return err

@@ -99,8 +99,8 @@ func queueConfig(q history.QueueRules) map[string]string {
 		groupconfig.DelayEnable:              strconv.FormatBool(q.Delays),
 		groupconfig.ShareHeartbeatIntervalMs: "200", // a new coordinator delays resets by this interval
 	}
-	if q.Backoff > 0 {
-		config[groupconfig.BackoffMs], config[groupconfig.BackoffMaxMs] = ms(q.Backoff), ms(q.MaxBackoff)
+	if config[groupconfig.BackoffMs] = ms(q.Backoff); q.Backoff > 0 {
+		config[groupconfig.BackoffMaxMs] = ms(q.MaxBackoff)
 	}
 	if !q.Committed {
 		config[groupconfig.IsolationLevel] = "read_uncommitted"
@@ -110,6 +110,8 @@ func queueConfig(q history.QueueRules) map[string]string {
 	}
 	if q.HasDeadLetters {
 		config[groupconfig.DeadLetterTopic], config[groupconfig.DeadLetterCopy] = lettersTopic, "true"
+	} else {
+		config[groupconfig.DeadLetterEnable] = "false"
 	}
 	return config
 }

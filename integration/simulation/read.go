@@ -28,7 +28,7 @@ func (s *sim) read(ctx context.Context, nc *nodeClient, host int) {
 		p := int32(round % partitions)
 		from := next[p]
 		if r.IntN(5) == 0 {
-			from = r.Int64N(next[p] + 1)
+			from = earlierOffset(r, next[p])
 		}
 		resp, err := s.readOnce(ctx, nc, p, from, time.Duration(r.IntN(200))*time.Millisecond)
 		if err != nil {

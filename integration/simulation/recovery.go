@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"time"
 
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
@@ -14,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
 	"github.com/streamhouse/streamhouse/integration/simulation/trash"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/page"
 )
@@ -73,7 +75,10 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	if s.plan.Seals() && s.plan.Seed%2 == 0 {
 		lost.BatchObjects = 3 // the recovery lists the bucket by generation, as that of a large cluster does
 	}
-	lost.ReplacedWindow = 24 * time.Hour // the default of the command
+	lost.ReplacedWindow, lost.OffsetGap = 24*time.Hour, fsm.OffsetGap // the defaults of the command
+	if s.reusesOffsets {
+		lost.OffsetGap = 0
+	}
 	plan, err := recovery.NewPlan(ctx, s.c.Bucket, lost)
 	if err != nil {
 		return fmt.Errorf("plan the recovery: %w", err)
@@ -96,7 +101,11 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 		s.onRecovery(s.c.Metadata(), plan.View)
 	}
 	s.earlier = append(s.earlier, s.h)
-	s.h = s.h.Recover(history.Recovery{Uploaded: uploaded, Ends: uploadedEnds(plan.View)})
+	recovered := history.Recovery{Uploaded: uploaded, Ends: uploadedEnds(plan.View)}
+	if !s.reusesOffsets {
+		recovered.Gaps = offsetGaps(plan.View)
+	}
+	s.h = s.h.Recover(recovered)
 	for _, n := range s.c.Nodes {
 		n.Wipe()
 	}
@@ -150,4 +159,26 @@ func uploadedEnds(view *fsm.View) map[history.Partition]int64 {
 		}
 	}
 	return ends
+}
+
+// offsetGaps returns the offset gaps of each partition.
+func offsetGaps(view *fsm.View) map[history.Partition]offsetset.Set {
+	gaps := make(map[history.Partition]offsetset.Set)
+	for t := range view.Topics() {
+		for p := range view.PartitionsOf(t) {
+			gaps[history.Partition{Topic: t.Name, Number: p.Number}] = p.OffsetGaps
+		}
+	}
+	return gaps
+}
+
+// earlierOffset returns a random offset up to end. If the partition has an offset gap, a uniform choice would nearly
+// always fall into it, so two thirds of the results are near the records on either side.
+func earlierOffset(r *rand.Rand, end int64) int64 {
+	offset := r.Int64N(end + 1)
+	near := offset / 3 % (end%fsm.OffsetGap + 1)
+	if end < fsm.OffsetGap {
+		return offset
+	}
+	return []int64{offset, near, end - near}[offset%3]
 }

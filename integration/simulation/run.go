@@ -92,6 +92,8 @@ type sim struct {
 	sourceOf *cluster.Cluster
 	// onRecovery, if set, is called after a recovery from the bucket and before the nodes start.
 	onRecovery func(lost, recovered *fsm.View)
+	// reusesOffsets makes a recovery leave no offset gaps.
+	reusesOffsets bool
 	// crashLock serializes the crashes of a bubble. It is a channel because a goroutine that waits for a mutex blocks the
 	// virtual clock.
 	crashLock chan struct{}

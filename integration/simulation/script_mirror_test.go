@@ -86,6 +86,17 @@ func (s mirrorScenario) holdSegment(ctx context.Context) (r roles, deliver func(
 	return r, func() { m.deliver(ctx, held[0].request) }
 }
 
+// promoteWithoutGap forces the promotion of a topic directly in the metadata. Its writes then continue at the end of
+// the copy, as after a planned promotion.
+func (s mirrorScenario) promoteWithoutGap(ctx context.Context, topic string) {
+	promoted, _ := s.c.Metadata().Topic(topic)
+	_, err := s.mover.propose(ctx, fsm.NewCommand(&metav1.ChangeMirror{
+		Name: mirrorName, Id: mirrorOf(s.c.Metadata()).ID, Topics: [][]byte{promoted.UUID[:]}, TimeMs: time.Now().UnixMilli(),
+		Change: &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true}},
+	}))
+	s.must(err)
+}
+
 // lose makes all nodes of a cluster lose their disks, and recovers it from its bucket.
 func (s mirrorScenario) lose(ctx context.Context, lost *sim) {
 	s.must(newNemesis(lost).crashAll(disk.LoseNone))
@@ -123,12 +134,7 @@ func TestMirrorAcceptsNoWriteBeforeTheLastAdvance(t *testing.T) {
 		s.must(s.nemesis.crash(s.c.Nodes[r.shardLeader], disk.LoseAll)) // the followers wait for their timeout
 		deliver()
 		// The public request could wait for the dead node until the election is over.
-		promoted, _ := s.c.Metadata().Topic(ordersTopic)
-		_, err := s.mover.propose(ctx, fsm.NewCommand(&metav1.ChangeMirror{
-			Name: mirrorName, Id: mirrorOf(s.c.Metadata()).ID, Topics: [][]byte{promoted.UUID[:]}, TimeMs: time.Now().UnixMilli(),
-			Change: &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true}},
-		}))
-		s.must(err)
+		s.promoteWithoutGap(ctx, ordersTopic)
 		var writers sync.WaitGroup
 		defer writers.Wait()
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -190,7 +196,7 @@ func TestRecoveryIgnoresAMirroredOrphan(t *testing.T) {
 	runMirrorScript(t, 1, func(ctx context.Context, s mirrorScenario) {
 		s.holdSegment(ctx)
 		s.must(pause.For(ctx, pause.Aligned(time.Second)+100*time.Millisecond)) // the next backup is nearly a second away
-		s.promote(ctx)
+		s.promoteWithoutGap(ctx, ordersTopic)
 		s.must(s.x.writeDurably(ctx, s.sim, 1, orders[0]))
 		s.lose(ctx, s.sim)
 	})

@@ -216,13 +216,15 @@ func TestQueueKeepsADeadRecordUntilItsLetterIsStored(t *testing.T) {
 	})
 }
 
-// The metadata backup has a start offset above the uploaded records, so new records get offsets below it.
+// The metadata backup has a start offset above the uploaded records, so new records get offsets below it if the
+// operator turns the offset gap off.
 func TestQueueDeliversOffsetsThatARecoveryReuses(t *testing.T) {
 	runQueueScript(t, time.Minute, func(ctx context.Context, s *queueScenario) {
 		s.enqueue(ctx, "a") // The first write is uploaded at once.
 		s.must(pause.For(ctx, time.Second))
 		s.enqueue(ctx, "a", "b")
 		s.must(s.x.reset(ctx, s.clients[s.third], s.w.q, s.p, 3))
+		s.reusesOffsets = true
 		s.loseCluster(ctx)
 		if end := s.partition().UploadedEnd; end != 1 {
 			s.must(fmt.Errorf("the recovered partition ends at %d; expected 1", end))

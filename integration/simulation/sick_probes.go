@@ -44,7 +44,9 @@ func (x *sickRun) startProbes(ctx context.Context, clients *clientGroup) {
 			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 			defer cancel()
 			retention := fmt.Sprint((24 * time.Hour).Milliseconds() + int64(number))
-			_, err := x.witness.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: topic, SetConfig: map[string]string{fsm.ConfigRetentionMs: retention}})
+			_, err := x.witness.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{
+				Name: topic, SetConfig: map[string]string{fsm.ConfigRetentionMs: retention}, Confirm: true,
+			})
 			return err
 		})
 	})

@@ -162,6 +162,12 @@ func (x *undeleteRun) recordRecovery(lost, recovered *fsm.View) {
 		if ends[t.ID] = storedEnds(recovered, t.ID); !t.Expires.IsZero() {
 			x.mover.count(recoveredTrash)
 		}
+		stored, _ := recovered.StoredTopic(t.ID)
+		for p := range recovered.PartitionsOf(stored) {
+			if end, _ := p.PendingGapEnd(); end != p.NextBase()+fsm.OffsetGap {
+				x.workload.Report(history.Reused, t.ID, p.Number, "topic %s ends at offset %d, and its offset gap at %d", t.Name, p.NextBase(), end)
+			}
+		}
 	}
 	for _, t := range topicsOf(lost) {
 		for number, uploaded := range storedEnds(lost, t.ID) {

@@ -286,13 +286,14 @@ func (c *Cluster) CheckRecords(ctx context.Context, n *harness.Node, partition i
 }
 
 // Recover runs `streamhouse cluster recover --execute` with further arguments, and then empties the data directories.
+// It leaves no offset gaps, so that CheckManifest can still compare the manifest with the history.
 // The nodes must be stopped.
 func (c *Cluster) Recover(args ...string) {
 	tb := c.tb
 	tb.Helper()
 	p := harness.Start(tb, harness.Command{
 		Name: "recover", Path: harness.Binary(tb), Env: harness.S3Env(), LogPath: filepath.Join(tb.TempDir(), "recover.log"),
-		Args: append([]string{"cluster", "recover", "--object-store", c.Bucket.URL(), "--execute"}, args...),
+		Args: append([]string{"cluster", "recover", "--object-store", c.Bucket.URL(), "--execute", "--offset-gap", "0"}, args...),
 	})
 	<-p.Done() // The command has a timeout of its own.
 	require.Zero(tb, p.ExitCode(), p.LogTail())

@@ -46,7 +46,8 @@ func releasedFiles(t *testing.T, name, current string) map[string]string {
 func TestReleasedLogFieldsRemain(t *testing.T) {
 	log := findLog(t)
 	for path, released := range releasedFiles(t, "log-fields.txt", log.record()) {
-		require.Empty(t, log.changesSince(released), path)
+		// The only message with this field warned of a store that ignores sse, which is an error now.
+		require.Equal(t, []string{`the field "answer" was a string`}, log.changesSince(released), path)
 	}
 }
 

@@ -23,18 +23,21 @@ const (
 	MessageExhausted = "Offset delivery count exceeded the threshold."
 )
 
+// HeaderQueue names the queue that has written a letter.
+const HeaderQueue = "__dlq.errors.group"
+
 const (
 	reservedPrefix = "__dlq."
 
 	headerTopic      = "__dlq.errors.topic"
 	headerPartition  = "__dlq.errors.partition"
 	headerOffset     = "__dlq.errors.offset"
-	headerGroup      = "__dlq.errors.group"
 	headerDeliveries = "__dlq.errors.delivery.count"
 	headerMessage    = "__dlq.errors.message"
 
 	headerState      = "__dlq.original.state"
 	headerID         = "__dlq.original.id"
+	headerTopicID    = "__dlq.original.topic.id"
 	headerTimestamp  = "__dlq.original.timestamp"
 	headerPartitions = "__dlq.original.partition.count"
 	// A letter has these two only in a compacted topic, which needs a unique key and a value that is not null.
@@ -58,6 +61,8 @@ type Origin struct {
 // Failure describes a record that has failed permanently.
 type Failure struct {
 	Origin
+	// TopicID is the UUID of the original's topic, or zero if the letter is not to have it.
+	TopicID [16]byte
 	// Partitions is how many partitions the original's topic has.
 	Partitions, Deliveries int
 	Message                string
@@ -107,7 +112,7 @@ func Encode(f *Failure, format Format) *streamhousev1.ConsumedRecord {
 	add(headerTopic, f.Topic)
 	add(headerPartition, f.Partition)
 	add(headerOffset, f.Offset)
-	add(headerGroup, f.Queue)
+	add(HeaderQueue, f.Queue)
 	add(headerDeliveries, f.Deliveries)
 	add(headerMessage, f.Message)
 	if format.Compacted {
@@ -120,6 +125,9 @@ func Encode(f *Failure, format Format) *streamhousev1.ConsumedRecord {
 	id := ID(f.Original)
 	if add(headerID, id); format.Compacted {
 		out.Key = append(append(out.Key, '/'), id...)
+	}
+	if f.TopicID != [16]byte{} {
+		add(headerTopicID, hex.EncodeToString(f.TopicID[:]))
 	}
 	if !format.Copy {
 		add(headerState, stateOmitted)
@@ -155,6 +163,8 @@ func (o Origin) key() []byte {
 // Letter is what a dead letter says about its original. Anyone who may write to the dead-letter topic can forge it.
 type Letter struct {
 	Origin
+	// TopicID is the UUID of the original's topic in the cluster that has written the letter, or zero if that is unknown.
+	TopicID [16]byte
 	// WrittenMs is the letter's own timestamp.
 	WrittenMs int64
 	// ID is empty if the original was already gone, or if the letter is Legacy.
@@ -176,11 +186,14 @@ func Parse(r *streamhousev1.ConsumedRecord) (l Letter, ok bool) {
 	own, original := splitHeaders(r.GetHeaders())
 	partition, partitionErr := strconv.ParseUint(string(own[headerPartition]), 10, 31)
 	offset, offsetErr := strconv.ParseUint(string(own[headerOffset]), 10, 62)
-	l.Origin = Origin{Queue: string(own[headerGroup]), Topic: string(own[headerTopic]), Partition: int32(partition), Offset: int64(offset)}
+	l.Origin = Origin{Queue: string(own[HeaderQueue]), Topic: string(own[headerTopic]), Partition: int32(partition), Offset: int64(offset)}
 	if partitionErr != nil || offsetErr != nil || l.Queue == "" || l.Topic == "" {
 		return Letter{}, false
 	}
 	l.WrittenMs, l.ID, l.Legacy = r.GetTimestampMs(), string(own[headerID]), own[headerState] == nil
+	if id, err := hex.DecodeString(string(own[headerTopicID])); err == nil && len(id) == len(l.TopicID) {
+		l.TopicID = [16]byte(id)
+	}
 	job := &streamhousev1.ConsumedRecord{TimestampMs: r.GetTimestampMs(), Key: r.GetKey(), Value: r.GetValue()}
 	switch {
 	case l.Legacy && bytes.Equal(r.GetKey(), l.key()):

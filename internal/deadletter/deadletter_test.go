@@ -94,7 +94,7 @@ func FuzzParse(f *testing.F) {
 	f.Add("jobs", "2147483648", "9223372036854775807", "")
 	f.Fuzz(func(t *testing.T, topic, partition, offset, state string) {
 		l, ok := Parse(&job{Headers: headers{
-			{Key: headerGroup, Value: []byte("q")},
+			{Key: HeaderQueue, Value: []byte("q")},
 			{Key: headerTopic, Value: []byte(topic)},
 			{Key: headerPartition, Value: []byte(partition)},
 			{Key: headerOffset, Value: []byte(offset)},

@@ -86,6 +86,7 @@ const (
 	LockLost                 Reason = 72
 	TopicProtected           Reason = 73
 	NothingToUndo            Reason = 74
+	ConfirmationRequired     Reason = 75
 )
 
 var names = map[Reason]string{
@@ -164,6 +165,7 @@ var names = map[Reason]string{
 	LockLost:                 "LOCK_LOST",
 	TopicProtected:           "TOPIC_PROTECTED",
 	NothingToUndo:            "NOTHING_TO_UNDO",
+	ConfirmationRequired:     "CONFIRMATION_REQUIRED",
 }
 
 // String returns the name that clients see, such as "TOPIC_NOT_FOUND".

@@ -5,7 +5,11 @@
 // future. The result is never earlier than the real time of the event, whichever clock is wrong.
 package storedtime
 
-import "time"
+import (
+	"time"
+
+	"github.com/streamhouse/streamhouse/internal/clustertime"
+)
 
 // Corrector remembers when it first saw each time that was in the future. K identifies the event, and the stored time
 // must change whenever the event recurs. The zero value is ready for use. It is not safe for concurrent use.
@@ -26,7 +30,7 @@ func (c *Corrector[K]) Correct(key K, storedMs int64) int64 {
 	seen, ok := c.current[e]
 	if !ok {
 		if seen, ok = c.previous[e]; !ok {
-			if storedMs <= now.UnixMilli() {
+			if storedMs <= clustertime.At(now).UnixMilli() {
 				return storedMs
 			}
 			seen = now
@@ -37,7 +41,7 @@ func (c *Corrector[K]) Correct(key K, storedMs int64) int64 {
 		c.current[e] = seen
 	}
 	// The age comes from the monotonic clock, so a later step of the wall clock does not make the event look older.
-	return min(storedMs, now.Add(-now.Sub(seen)).UnixMilli())
+	return min(storedMs, clustertime.At(now).Add(-now.Sub(seen)).UnixMilli())
 }
 
 // Sweep forgets the events that were not queried since the previous Sweep. The caller calls it once per round of its

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
@@ -35,7 +36,7 @@ type readStream struct {
 var _ fetch.StreamClient = (*readStream)(nil)
 
 func (r *readStream) serve() error {
-	first, err := r.recv()
+	first, err := r.stream.Recv()
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -62,23 +63,9 @@ func (r *readStream) serve() error {
 	return r.broker.Reader().ServeStream(r.stream.Context(), opts, updateFromProto(first), r)
 }
 
-// recv returns the next request. The limit on requests in flight does not reject it, because the stream keeps no
-// request, and producers that reach the limit must not end the streams of consumers.
-func (r *readStream) recv() (*streamhousev1.ConsumePartitionsRequest, error) {
-	req, err := r.stream.Recv()
-	if err != nil {
-		return nil, err
-	}
-	release, err := r.guard.Admit(r.stream.Context(), req)
-	if release(); err != nil && !errors.Is(err, grpcserver.ErrRequestLimit) {
-		return nil, err
-	}
-	return req, nil
-}
-
 // Recv implements fetch.StreamClient.
 func (r *readStream) Recv() (fetch.StreamUpdate, error) {
-	req, err := r.recv()
+	req, err := r.stream.Recv()
 	if req.GetOptions() != nil {
 		err = reason.Invalid("options", "only the first request of a stream may have them")
 	}
@@ -87,6 +74,7 @@ func (r *readStream) Recv() (fetch.StreamUpdate, error) {
 
 func updateFromProto(req *streamhousev1.ConsumePartitionsRequest) fetch.StreamUpdate {
 	u := fetch.StreamUpdate{Close: req.GetClose(), Pause: req.GetPause(), Resume: req.GetResume(), CreditBytes: req.GetCreditBytes()}
+	u.Open, u.CursorCredits = slices.Grow(u.Open, len(req.GetOpen())), slices.Grow(u.CursorCredits, len(req.GetCursorCredits()))
 	for _, c := range req.GetOpen() {
 		u.Open = append(u.Open, fetch.Cursor{
 			ID: c.GetId(), Topic: c.GetTopic(), Partition: c.GetPartition(), PartitionID: c.GetPartitionId(), Offset: c.GetOffset(),

@@ -3,6 +3,7 @@ package grpc
 import (
 	"context"
 	"net"
+	"slices"
 
 	"google.golang.org/grpc/peer"
 
@@ -23,7 +24,7 @@ func (s *service) CommitOffset(ctx context.Context, req *streamhousev1.CommitOff
 
 // ResetOffsets implements streamhousev1.StreamHouseServiceServer.
 func (s *service) ResetOffsets(ctx context.Context, req *streamhousev1.ResetOffsetsRequest) (*streamhousev1.ResetOffsetsResponse, error) {
-	commit := &broker.OffsetCommit{Group: req.GetGroup(), Reset: true}
+	commit := &broker.OffsetCommit{Group: req.GetGroup(), Reset: true, Topics: make([]broker.TopicCommit, 0, len(req.GetTopics()))}
 	for _, t := range req.GetTopics() {
 		commit.Topics = append(commit.Topics, topicCommit(t.GetTopic(), t.GetOffsets()))
 	}
@@ -42,6 +43,9 @@ func topicCommit(topic string, offsets []*streamhousev1.CommittedOffset) broker.
 
 // GetOffset implements streamhousev1.StreamHouseServiceServer.
 func (s *service) GetOffset(ctx context.Context, req *streamhousev1.GetOffsetRequest) (*streamhousev1.GetOffsetResponse, error) {
+	if err := checkPartitionList(req.GetPartitions()); err != nil {
+		return nil, err
+	}
 	offsets, err := s.broker.CommittedOffsets(ctx, req.GetGroup(), req.GetTopic(), req.GetPartitions())
 	if err != nil {
 		return nil, err
@@ -64,6 +68,7 @@ func (s *service) GroupHeartbeat(ctx context.Context, req *streamhousev1.GroupHe
 			Topics: req.GetTopics(), SessionTimeoutMs: req.GetSessionTimeoutMs(), RebalanceTimeoutMs: req.GetRebalanceTimeoutMs(),
 		},
 	}
+	h.Owned = slices.Grow(h.Owned, len(req.GetOwned()))
 	for _, tp := range req.GetOwned() {
 		h.Owned = append(h.Owned, broker.TopicPartitions{Topic: tp.GetTopic(), Partitions: tp.GetPartitions(), IDs: tp.GetPartitionIds()})
 	}

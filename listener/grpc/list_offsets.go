@@ -2,9 +2,11 @@ package grpc
 
 import (
 	"context"
+	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/fetch"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -25,6 +27,9 @@ func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffset
 	if err != nil {
 		return nil, err
 	}
+	if err := checkPartitionList(req.GetPartitions()); err != nil {
+		return nil, err
+	}
 	offsets, err := s.broker.Reader().ListOffsets(ctx, req.GetTopic(), req.GetPartitions(), at.With(isolation))
 	if err != nil {
 		return nil, err
@@ -32,6 +37,23 @@ func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffset
 	res := &streamhousev1.ListOffsetsResponse{Offsets: make([]*streamhousev1.ListedOffset, len(offsets))}
 	for i, o := range offsets {
 		res.Offsets[i] = &streamhousev1.ListedOffset{Partition: o.Partition, PartitionId: o.PartitionID, Offset: o.Offset, TimestampMs: o.TimestampMs}
+		for _, g := range o.Gaps {
+			res.Offsets[i].Gaps = append(res.Offsets[i].Gaps, &streamhousev1.OffsetGap{StartOffset: g.From, EndOffset: g.To})
+		}
 	}
 	return res, nil
+}
+
+// maxRepeatedPartitions limits the repetitions in a list of partitions. Each takes one byte, but gets its own result.
+const maxRepeatedPartitions = 1000
+
+func checkPartitionList(numbers []int32) error {
+	switch {
+	case len(numbers) <= maxRepeatedPartitions:
+	case len(numbers) > fsm.MaxPartitions:
+		return reason.Invalid("partitions", "got %d; a topic has at most %d", len(numbers), fsm.MaxPartitions)
+	case len(numbers)-len(slices.Compact(slices.Sorted(slices.Values(numbers)))) > maxRepeatedPartitions:
+		return reason.Invalid("partitions", "has more than %d repetitions; list each partition once", maxRepeatedPartitions)
+	}
+	return nil
 }

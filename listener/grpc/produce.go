@@ -2,10 +2,12 @@ package grpc
 
 import (
 	"context"
-	"time"
+	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/grpcserver"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -24,21 +26,21 @@ func (s *service) Produce(ctx context.Context, req *streamhousev1.ProduceRequest
 	if req.GetRecord() == nil {
 		return nil, reason.Invalid("record", "must be set")
 	}
-	res, err := s.ProduceBatch(ctx, &streamhousev1.ProduceBatchRequest{
-		Topic: req.GetTopic(), Partition: req.Partition, Records: []*streamhousev1.Record{req.GetRecord()},
-		Acks: req.GetAcks(), Producer: req.GetProducer(),
-	})
+	w := broker.Write{Records: []record.Record{recordFromProto(req.GetRecord())}}
+	if err := targetFromProto(&w, req, req.Partition); err != nil {
+		return nil, err
+	}
+	written, err := s.broker.Write(ctx, &w)
 	if err != nil {
 		return nil, err
 	}
-	w := res.GetBatches()[0]
-	return &streamhousev1.ProduceResponse{Partition: w.GetPartition(), Offset: w.GetBaseOffset()}, nil
+	return &streamhousev1.ProduceResponse{Partition: written[0].Partition, Offset: written[0].BaseOffset}, nil
 }
 
 // ProduceBatch implements streamhousev1.StreamHouseServiceServer.
 func (s *service) ProduceBatch(ctx context.Context, req *streamhousev1.ProduceBatchRequest) (*streamhousev1.ProduceBatchResponse, error) {
 	var w broker.Write
-	if err := recordsFromProto(&w, req); err != nil {
+	if err := recordsFromProto(&w, req, req.Partition); err != nil {
 		return nil, err
 	}
 	written, err := s.broker.Write(ctx, &w)
@@ -70,39 +72,55 @@ func batchesFromProto(w *broker.Write, req *streamhousev1.ProduceRecordBatchesRe
 	return err
 }
 
-func recordsFromProto(w *broker.Write, req *streamhousev1.ProduceBatchRequest) (err error) {
+// writeRequest has the fields that all requests with individual records share.
+type writeRequest interface {
+	GetTopic() string
+	GetAcks() streamhousev1.Acks
+	GetProducer() *streamhousev1.ProducerSequence
+}
+
+// targetFromProto sets everything but the records. If partition is nil, the broker chooses the partitions.
+func targetFromProto(w *broker.Write, req writeRequest, partition *int32) (err error) {
 	w.Topic, w.Partition = req.GetTopic(), broker.AnyPartition
 	if w.Durable, err = isDurable(req.GetAcks()); err != nil {
 		return err
 	}
-	if req.Partition != nil {
-		if w.Partition = req.GetPartition(); w.Partition < 0 {
+	if partition != nil {
+		if w.Partition = *partition; w.Partition < 0 {
 			return reason.Invalid("partition", "got %d; must not be negative", w.Partition)
 		}
 	}
 	if p := req.GetProducer(); p != nil {
 		w.Producer = &broker.Producer{ID: p.GetProducerId(), Epoch: p.GetProducerEpoch(), BaseSequence: p.GetBaseSequence()}
 	}
-	if len(req.GetRecords()) == 0 {
+	return nil
+}
+
+type batchRequest interface {
+	writeRequest
+	grpcserver.RecordList
+}
+
+func recordsFromProto(w *broker.Write, req batchRequest, partition *int32) (err error) {
+	if err := targetFromProto(w, req, partition); err != nil {
+		return err
+	}
+	if w.Records, err = grpcserver.Records(req, clustertime.Now().UnixMilli()); err == nil && len(w.Records) == 0 {
 		return reason.Invalid("records", "must not be empty")
 	}
-	w.Records = make([]record.Record, len(req.GetRecords()))
-	nowMs := time.Now().UnixMilli()
-	for i, r := range req.GetRecords() {
-		out := &w.Records[i]
-		out.TimestampMs, out.Key, out.Value = nowMs, r.GetKey(), r.GetValue()
-		if r.TimestampMs != nil {
-			out.TimestampMs = r.GetTimestampMs()
-		}
-		if len(r.GetHeaders()) == 0 {
-			continue
-		}
-		out.Headers = make([]record.Header, len(r.GetHeaders()))
-		for i, h := range r.GetHeaders() {
-			out.Headers[i] = record.Header{Key: h.GetKey(), Value: h.GetValue()}
-		}
+	return err
+}
+
+func recordFromProto(r *streamhousev1.Record) record.Record {
+	out := record.Record{TimestampMs: r.GetTimestampMs(), Key: r.GetKey(), Value: r.GetValue()}
+	if r.TimestampMs == nil {
+		out.TimestampMs = clustertime.Now().UnixMilli()
 	}
-	return nil
+	out.Headers = slices.Grow(out.Headers, len(r.GetHeaders()))
+	for _, h := range r.GetHeaders() {
+		out.Headers = append(out.Headers, record.Header{Key: h.GetKey(), Value: h.GetValue()})
+	}
+	return out
 }
 
 func isDurable(acks streamhousev1.Acks) (bool, error) {

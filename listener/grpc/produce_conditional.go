@@ -22,7 +22,5 @@ func (s *service) ProduceConditional(ctx context.Context, req *streamhousev1.Pro
 
 func conditionalFromProto(w *broker.Write, req *streamhousev1.ProduceConditionalRequest) error {
 	w.Condition = &broker.Condition{ExpectedOffset: req.GetExpectedOffset(), IdempotencyKey: req.GetIdempotencyKey()}
-	return recordsFromProto(w, &streamhousev1.ProduceBatchRequest{
-		Topic: req.GetTopic(), Partition: new(req.GetPartition()), Records: req.GetRecords(), Acks: req.GetAcks(), Producer: req.GetProducer(),
-	})
+	return recordsFromProto(w, req, new(req.GetPartition()))
 }

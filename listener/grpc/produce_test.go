@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -23,6 +24,18 @@ func valueRecord(v string) *streamhousev1.Record { return &streamhousev1.Record{
 
 func keyedRecord(k, v string) *streamhousev1.Record {
 	return &streamhousev1.Record{Key: []byte(k), Value: []byte(v)}
+}
+
+// ProduceBatch calls the handler with the records left encoded, as the server's codec does.
+func (f *fixture) ProduceBatch(ctx context.Context, req *streamhousev1.ProduceBatchRequest) (*streamhousev1.ProduceBatchResponse, error) {
+	encoded, err := proto.Marshal(req)
+	if err != nil {
+		return nil, err
+	}
+	req = proto.CloneOf(req)
+	req.Records = nil
+	req.ProtoReflect().SetUnknown(encoded)
+	return f.service.ProduceBatch(ctx, req)
 }
 
 // produce writes values to one partition of topic "t".

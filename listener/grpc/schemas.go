@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/schema"
 )
@@ -244,6 +245,9 @@ func parseJSONField[T any](field, text string) (value *T, err error) {
 	}
 	if len(text) > maxJSONFieldBytes {
 		return nil, reason.Invalid(field, "got %d bytes; the limit is %d", len(text), maxJSONFieldBytes)
+	}
+	if err := decodecost.Check(field, len(text), decodecost.JSON([]byte(text))); err != nil {
+		return nil, err
 	}
 	value = new(T)
 	dec := json.NewDecoder(strings.NewReader(text))

@@ -124,13 +124,13 @@ func (s *Server) Idle() bool { return s.guard.Idle() }
 func (s *Server) Register(r reflection.GRPCServer) {
 	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.StreamHouseService_ServiceDesc))), s.service)
 	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.QueueService_ServiceDesc))), s.service)
-	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), s.service)
-	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), s.service)
-	r.RegisterService(s.admission.service(streamhousev1.MirrorService_ServiceDesc), s.service)
-	r.RegisterService(s.admission.service(streamhousev1.SecurityService_ServiceDesc),
+	r.RegisterService(s.admission.service(*s.guard.Service(streamhousev1.ClusterService_ServiceDesc)), s.service)
+	r.RegisterService(s.admission.service(*s.guard.Service(streamhousev1.ScalingService_ServiceDesc)), s.service)
+	r.RegisterService(s.admission.service(*s.guard.Service(streamhousev1.MirrorService_ServiceDesc)), s.service)
+	r.RegisterService(s.admission.service(*s.guard.Service(streamhousev1.SecurityService_ServiceDesc)),
 		&securityService{admin: s.admission.auth.Admin(), clusterName: s.clusterName})
 	if schemas := s.service.broker.Registry(); schemas != nil {
-		r.RegisterService(s.admission.service(streamhousev1.SchemaService_ServiceDesc), &schemaService{registry: schemas})
+		r.RegisterService(s.admission.service(*s.guard.Service(streamhousev1.SchemaService_ServiceDesc)), &schemaService{registry: schemas})
 	}
 	reflection.Register(r)
 }

@@ -42,7 +42,7 @@ func (s *writeStream) Recv() (*broker.StreamRequest, error) {
 	case *streamhousev1.ProduceStreamRequest_Batch:
 		out.Topic, err = kind.Batch.GetTopic(), nil
 		if out.Err == nil {
-			err = recordsFromProto(&out.Write, kind.Batch)
+			err = recordsFromProto(&out.Write, kind.Batch, kind.Batch.Partition)
 		}
 	case *streamhousev1.ProduceStreamRequest_RecordBatches:
 		out.Topic, err = kind.RecordBatches.GetTopic(), nil

@@ -3,11 +3,13 @@ package grpc
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/grpcserver"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
-	"github.com/streamhouse/streamhouse/shard/group"
 )
 
 // InitTransactions implements streamhousev1.StreamHouseServiceServer.
@@ -38,25 +40,19 @@ func (s *service) CommitTransaction(ctx context.Context, req *streamhousev1.Comm
 	if t.Durable, err = isDurable(req.GetAcks()); err != nil {
 		return nil, err
 	}
+	t.Writes, t.Offsets = slices.Grow(t.Writes, len(req.GetWrites())), slices.Grow(t.Offsets, len(req.GetOffsets()))
+	nowMs := clustertime.Now().UnixMilli()
 	for _, w := range req.GetWrites() {
-		var converted broker.Write
-		if !t.Abort && len(w.GetRecords()) > 0 {
-			if err := recordsFromProto(&converted, &streamhousev1.ProduceBatchRequest{Records: w.GetRecords()}); err != nil {
+		write := broker.TransactionWrite{Topic: w.GetTopic(), Partition: w.GetPartition(), PartitionID: w.GetPartitionId()}
+		if !t.Abort {
+			if write.Records, err = grpcserver.Records(w, nowMs); err != nil {
 				return nil, err
 			}
 		}
-		t.Writes = append(t.Writes, broker.TransactionWrite{
-			Topic: w.GetTopic(), Partition: w.GetPartition(), PartitionID: w.GetPartitionId(), Records: converted.Records,
-		})
+		t.Writes = append(t.Writes, write)
 	}
 	for _, topic := range req.GetOffsets() {
-		commit := broker.TopicCommit{Topic: topic.GetTopic()}
-		for _, o := range topic.GetOffsets() {
-			commit.Partitions = append(commit.Partitions, broker.PartitionCommit{
-				Partition: o.GetPartition(), Offset: group.Offset{PartitionID: o.GetPartitionId(), Offset: o.GetOffset(), Metadata: o.GetMetadata()},
-			})
-		}
-		t.Offsets = append(t.Offsets, commit)
+		t.Offsets = append(t.Offsets, topicCommit(topic.GetTopic(), topic.GetOffsets()))
 	}
 	next, err := s.broker.CommitTransaction(ctx, t)
 	if err != nil {

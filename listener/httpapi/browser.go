@@ -18,10 +18,7 @@ func (x *exchange) checkBrowser() error {
 	if !isSameOrigin(x.r) {
 		return reason.New(reason.PermissionDenied, "requests from other origins are not allowed; a proxy must pass on the Host header or set X-Forwarded-Host")
 	}
-	if name := hostName(x.r.Host); !x.s.isOwnName(name) && x.needsOwnName() {
-		return reason.New(reason.PermissionDenied, "this node needs no credentials, so it rejects the unknown host name %.200q; use localhost, or add the name to --http-hosts", name)
-	}
-	return nil
+	return x.s.cfg.Hosts.Check(x.r, x.s.auth, x.peer)
 }
 
 // isSameOrigin reports whether a request comes from the node's own pages, from the address bar, or from a client that
@@ -43,26 +40,6 @@ func isSameOrigin(r *http.Request) bool {
 	}
 	// A page cannot forge X-Forwarded-Host, because a custom header requires a preflight request, which always fails.
 	return strings.EqualFold(u.Host, r.Host) || strings.EqualFold(u.Host, r.Header.Get("X-Forwarded-Host"))
-}
-
-// needsOwnName reports whether the request must be addressed to one of the node's own names. In DNS rebinding, a site
-// points its own name at the node's address, so that the browser treats the two as one origin. Only the Host header
-// reveals that. The attack gains nothing if the node requires credentials, and it fails against a certificate. Beyond
-// loopback, the node knows its names only if the operator has listed them.
-func (x *exchange) needsOwnName() bool {
-	if x.peer.Encrypted() || x.s.auth.MustAuthenticate(x.peer) {
-		return false
-	}
-	local, ok := x.r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	return len(x.s.cfg.Hosts) > 0 || ok && isLoopback(local.String())
-}
-
-// isOwnName reports whether a host name cannot belong to another site. An IP address involves no DNS.
-func (s *Server) isOwnName(name string) bool {
-	if _, err := netip.ParseAddr(name); err == nil || name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") {
-		return true
-	}
-	return slices.ContainsFunc(s.cfg.Hosts, func(host string) bool { return hostName(host) == name })
 }
 
 // hostName returns the canonical name in a Host header.

@@ -11,7 +11,7 @@ import (
 )
 
 func TestOtherOriginsAndHostsAreRejected(t *testing.T) {
-	f := newUnstartedFixture(t, Config{Hosts: []string{"Console.example"}})
+	f := newUnstartedFixture(t, Config{Hosts: Hosts{Listed: []string{"Console.example"}, Advertised: []string{"n1.example"}}})
 	f.start()
 	for _, c := range []struct {
 		name    string
@@ -34,6 +34,8 @@ func TestOtherOriginsAndHostsAreRejected(t *testing.T) {
 		{"a forwarded port", http.Header{"Host": {"localhost:9999"}}, true},
 		{"IPv6", http.Header{"Host": {"[::1]:9999"}}, true},
 		{"a listed name", http.Header{"Host": {"console.EXAMPLE.:80"}}, true},
+		{"an advertised name", http.Header{"Host": {"n1.example:8080"}}, true},
+		{"a container", http.Header{"Host": {"broker:8080"}}, true},
 		{"a rebound name", http.Header{"Host": {"other.example"}, "Sec-Fetch-Site": {"same-origin"}}, false},
 		{"a name that starts with localhost", http.Header{"Host": {"localhost.example"}}, false},
 	} {

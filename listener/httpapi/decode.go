@@ -19,6 +19,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/listener/httpapi/internal/jsonhint"
 )
@@ -85,9 +86,15 @@ func newDecoder[I any](api huma.API, op huma.Operation) func(context.Context, *h
 	})
 	run := api.Adapter().(*lastHandler).handler
 	words := queryWords(reflect.TypeFor[I]())
+	bodyField, hasBody := reflect.TypeFor[I]().FieldByName("Body")
 	return func(ctx context.Context, r *http.Request, body []byte) (*I, error) {
 		if err := checkURL(r.URL); err != nil {
 			return nil, err
+		}
+		if hasBody {
+			if err := checkBodyCost(body, bodyField.Type); err != nil {
+				return nil, err
+			}
 		}
 		var d decoded
 		r = r.WithContext(context.WithValue(ctx, decodedKey{}, &d))
@@ -99,6 +106,19 @@ func newDecoder[I any](api huma.API, op huma.Operation) func(context.Context, *h
 		}
 		return d.input.(*I), nil
 	}
+}
+
+// checkBodyCost rejects a body that would take too much memory in huma, which decodes it into maps and interfaces, and
+// describes every invalid value. An expensive body must first decode into its type, which stops at the first error.
+func checkBodyCost(body []byte, t reflect.Type) error {
+	cost := decodecost.JSON(body)
+	if err := decodecost.Check("the request body", len(body), cost); err != nil || cost < decodecost.MinCountedBytes {
+		return err
+	}
+	if err := decodeJSON(body, reflect.New(t).Interface()); err != nil {
+		return reason.Invalid("body", "%s", err)
+	}
+	return nil
 }
 
 // queryWords returns the valid values of an input's query parameters that are words, by the name of the parameter.

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -77,4 +78,12 @@ func TestWordsInAQueryIgnoreLetterCase(t *testing.T) {
 	in, err := decode(t.Context(), &http.Request{URL: &url.URL{RawQuery: "from=END&all=tRUE&text=END+%26"}}, nil)
 	require.NoError(t, err)
 	require.Equal(t, &input{From: "end", All: true, Text: "END &"}, in)
+}
+
+func TestBodyOfEmptyElementsIsRejectedUndecoded(t *testing.T) {
+	decode := newDecoder[echoInput](newAPI(), huma.Operation{Method: http.MethodPost, Path: "/"})
+	body := []byte(`{"text":[` + strings.Repeat(`{"":0},`, 1<<17) + "0]}")
+	_, err := decode(t.Context(), &http.Request{URL: &url.URL{}}, body)
+	require.ErrorContains(t, err, "too many elements")
+	require.Equal(t, reason.RequestTooLarge, reason.Of(err).Reason)
 }

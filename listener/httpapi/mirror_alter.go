@@ -11,8 +11,9 @@ import (
 type MirrorAlteration struct {
 	Topics            []string          `json:"topics,omitzero" minItems:"1" doc:"Replaces the regular expressions that select the topics."`
 	ExcludeTopics     []string          `json:"exclude_topics,omitzero" doc:"Replaces the regular expressions of the topics that are left out."`
-	Groups            []string          `json:"groups,omitzero" doc:"Replaces the regular expressions that select the consumer groups."`
+	Groups            []string          `json:"groups,omitzero" doc:"Replaces the regular expressions that select the consumer groups. An empty list selects those that have offsets in a selected topic."`
 	ExcludeGroups     []string          `json:"exclude_groups,omitzero" doc:"Replaces the regular expressions of the consumer groups that are left out."`
+	AllowTakeover     []string          `json:"allow_takeover,omitzero" doc:"Replaces the regular expressions of the consumer groups that a mirror with keep may take over before the promotion."`
 	ACLs              *bool             `json:"acls,omitzero" doc:"Whether ACLs are copied. False also clears cluster_acls, map_common_names and principals."`
 	ClusterACLs       *bool             `json:"cluster_acls,omitzero" doc:"Whether the ACLs on the cluster are copied too."`
 	MapCommonNames    *bool             `json:"map_common_names,omitzero" doc:"Whether the ACLs of a certificate's subject go to the user with its common name."`
@@ -45,7 +46,8 @@ func (s *Server) alterMirror(ctx context.Context, in *mirrorInput[MirrorAlterati
 	spec := &streamhousev1.MirrorSpec{
 		Topics: list("topics", b.Topics), ExcludeTopics: list("exclude_topics", b.ExcludeTopics),
 		Groups: list("groups", b.Groups), ExcludeGroups: list("exclude_groups", b.ExcludeGroups),
-		Acls: alteredField(req, "acls", b.ACLs), ClusterAcls: alteredField(req, "cluster_acls", b.ClusterACLs),
+		AllowTakeover: list("allow_takeover", b.AllowTakeover),
+		Acls:          alteredField(req, "acls", b.ACLs), ClusterAcls: alteredField(req, "cluster_acls", b.ClusterACLs),
 		MapCommonNames: alteredField(req, "map_common_names", b.MapCommonNames), Principals: b.Principals, Keep: alteredField(req, "keep", b.Keep),
 		IntervalMs: alteredField(req, "interval_ms", b.IntervalMs), MaxBytesPerSecond: alteredField(req, "max_bytes_per_second", b.MaxBytesPerSecond),
 	}

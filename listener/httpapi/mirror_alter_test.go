@@ -9,7 +9,9 @@ import (
 
 func TestAlterMirrorChangesOnlyTheGivenFields(t *testing.T) {
 	f := newMirrorFixture(t, "a", "b")
-	altered := call[AlteredMirror](f, http.MethodPatch, "/mirrors/old", `{"groups":[],"exclude_topics":["b"],"max_bytes_per_second":9,"delete_topics":true}`)
+	altered := call[AlteredMirror](f, http.MethodPatch, "/mirrors/old",
+		`{"groups":[],"exclude_groups":[".*"],"allow_takeover":["g"],"exclude_topics":["b"],"max_bytes_per_second":9,"delete_topics":true}`)
+	require.Equal(t, []string{"g"}, altered.Spec.AllowTakeover)
 	require.Equal(t, []string{"b"}, altered.DeletedTopics)
 	m, _ := f.Meta.View().Mirror("old")
 	require.Empty(t, m.Spec.GetGroups())

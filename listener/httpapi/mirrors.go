@@ -35,7 +35,7 @@ type MirrorSpec struct {
 	Source            []string `json:"source" doc:"The source's bootstrap brokers, as HOST:PORT."`
 	Secret            string   `json:"secret,omitzero" doc:"The name of the secret in the nodes' --mirror-secrets-dir. Its content is never returned."`
 	Topics            []string `json:"topics" doc:"The regular expressions that select the topics."`
-	Groups            []string `json:"groups" doc:"The regular expressions that select the consumer groups."`
+	Groups            []string `json:"groups" doc:"The regular expressions that select the consumer groups. An empty list selects those that have offsets in a selected topic."`
 	ACLs              bool     `json:"acls" doc:"Whether the ACLs on topics, consumer groups and transactional ids are copied."`
 	ClusterACLs       bool     `json:"cluster_acls" doc:"Whether the ACLs on the cluster are copied too."`
 	Registry          string   `json:"registry,omitzero" doc:"The URL of the schema registry that is copied."`
@@ -45,6 +45,7 @@ type MirrorSpec struct {
 
 	ExcludeTopics  []string          `json:"exclude_topics,omitzero" doc:"The regular expressions of the topics that are not copied although they are selected."`
 	ExcludeGroups  []string          `json:"exclude_groups,omitzero" doc:"The regular expressions of the consumer groups that are not copied although they are selected."`
+	AllowTakeover  []string          `json:"allow_takeover,omitzero" doc:"The regular expressions of the consumer groups that a mirror with keep may take over before the promotion."`
 	MapCommonNames bool              `json:"map_common_names,omitzero" doc:"Whether the ACLs of a certificate's subject are copied to the user with its common name."`
 	Principals     map[string]string `json:"principals,omitzero" doc:"Maps principals of the source to users here. It takes precedence over map_common_names."`
 }
@@ -201,7 +202,7 @@ func newMirror(m *streamhousev1.Mirror) Mirror {
 			Source: spec.GetSource(), Secret: spec.GetSecret(), Topics: spec.GetTopics(), Groups: spec.GetGroups(),
 			ACLs: spec.GetAcls(), ClusterACLs: spec.GetClusterAcls(), Registry: spec.GetRegistry(), Keep: spec.GetKeep(),
 			IntervalMs: spec.GetIntervalMs(), MaxBytesPerSecond: spec.GetMaxBytesPerSecond(),
-			ExcludeTopics: spec.GetExcludeTopics(), ExcludeGroups: spec.GetExcludeGroups(),
+			ExcludeTopics: spec.GetExcludeTopics(), ExcludeGroups: spec.GetExcludeGroups(), AllowTakeover: spec.GetAllowTakeover(),
 			MapCommonNames: spec.GetMapCommonNames(), Principals: spec.GetPrincipals(),
 		},
 	}

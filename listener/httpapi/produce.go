@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/listener/httpapi/internal/recordjson"
 )
 
@@ -98,7 +98,7 @@ func (s *Server) produce(ctx context.Context, in *produceInput) (*WrittenRecords
 	if mediaType, _, _ := mime.ParseMediaType(contentType); mediaType == mediaJSONLines || mediaType == mediaNDJSON {
 		decode = recordjson.DecodeLines
 	}
-	req, err := decode(body, time.Now().UnixMilli())
+	req, err := decode(body, clustertime.Now().UnixMilli())
 	if err != nil {
 		return nil, err
 	}

@@ -36,20 +36,20 @@ type QueueMove struct {
 type RedriveRequest struct {
 	Cursor            string `json:"cursor,omitzero" doc:"The next_cursor of the previous response."`
 	SkipUndeliverable bool   `json:"skip_undeliverable,omitzero" doc:"Gives up on the letters whose jobs cannot be delivered now. Otherwise they keep waiting for a later redrive. They stay in their topic either way."`
-	Strict            bool   `json:"strict,omitzero" doc:"Fails with the cause if a letter must keep waiting. The letters of a deleted topic then wait too if they have copies."`
-	AllowIncomplete   bool   `json:"allow_incomplete,omitzero" doc:"Delivers the copy in a letter that lacks the headers and the timestamp of its job, if the original is gone."`
+	Strict            bool   `json:"strict,omitzero" doc:"Has no effect, because every redrive fails if a letter must keep waiting."`
+	AllowIncomplete   bool   `json:"allow_incomplete,omitzero" doc:"Delivers a job although its due time is malformed, or although only a copy without its headers and its timestamp is left."`
 }
 
 // RedriveResult counts the dead letters that one request has covered.
 type RedriveResult struct {
 	Requeued   int64  `json:"requeued" doc:"The letters whose jobs will be delivered again."`
-	Skipped    int64  `json:"skipped" doc:"The letters of other queues, the records that are not letters, the letters that skip_undeliverable has given up on, and the waiting letters that do not count as deleted."`
+	Skipped    int64  `json:"skipped" doc:"The duplicate letters, and those that skip_undeliverable has given up on."`
 	Deleted    int64  `json:"deleted" doc:"The letters whose jobs were not delivered, because the originals are gone and no copy could take their place."`
 	Copied     int64  `json:"copied" doc:"How many of the requeued jobs were written to their topics again, from the copies in their letters."`
 	NextCursor string `json:"next_cursor,omitzero" doc:"The cursor with which to continue. It is absent if the redrive is complete."`
 
-	Waiting      int64  `json:"waiting,omitzero" doc:"How many of the skipped and deleted letters remain for a later redrive. Only the last response counts them."`
-	WaitingCause string `json:"waiting_cause,omitzero" doc:"Why the first of those letters waits."`
+	Waiting      int64  `json:"waiting,omitzero" doc:"Always absent, because a letter that must keep waiting fails the redrive."`
+	WaitingCause string `json:"waiting_cause,omitzero" doc:"Always absent, because a letter that must keep waiting fails the redrive."`
 }
 
 type resetQueueInput struct {
@@ -107,13 +107,12 @@ func (s *Server) resetQueue(ctx context.Context, in *resetQueueInput) (*QueueRes
 func (s *Server) redriveQueue(ctx context.Context, in *redriveQueueInput) (*RedriveResult, error) {
 	r := cmp.Or(in.Body, &RedriveRequest{})
 	res, err := s.admin.RedriveQueue(ctx, &streamhousev1.RedriveQueueRequest{
-		Name: in.Queue, PageToken: r.Cursor, SkipUndeliverable: r.SkipUndeliverable, Strict: r.Strict, AllowIncomplete: r.AllowIncomplete,
+		Name: in.Queue, PageToken: r.Cursor, SkipUndeliverable: r.SkipUndeliverable, AllowIncomplete: r.AllowIncomplete,
 	})
 	if err != nil {
 		return nil, asCursorError(err)
 	}
 	return &RedriveResult{
 		Requeued: res.GetRequeued(), Skipped: res.GetSkipped(), Deleted: res.GetDeleted(), Copied: res.GetCopied(), NextCursor: res.GetNextPageToken(),
-		Waiting: res.GetWaiting(), WaitingCause: res.GetWaitingCause(),
 	}, nil
 }

@@ -95,7 +95,7 @@ func TestUnsentRecordsAreReleased(t *testing.T) {
 func TestIsolatedDeliveryIsMarkedAndCanBeSkipped(t *testing.T) {
 	f := newSubjectsFixture(t)
 	f.writeBinary(map[string]any{"value": "a"})
-	configs := map[string]string{"share.delivery.count.limit": "3", "share.record.lock.duration.ms": "1000"}
+	configs := map[string]string{"share.delivery.count.limit": "3", "share.record.lock.duration.ms": "1000", "share.retry.backoff.ms": "0"}
 	call[noContent](f, http.MethodPost, "/queues", f.marshal(NewQueue{Name: "q", Topics: []string{"t"}, Configs: configs}))
 	require.False(t, f.receive("", 1)[0].Suspect)
 	for _, skip := range []string{"skip_suspect", "skip_isolated"} { // The lock expires during the wait.

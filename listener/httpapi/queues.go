@@ -23,7 +23,7 @@ type QueueCounts struct {
 // QueueDrops counts the records that were settled without an accept or a dead letter, since the queue added their topic.
 type QueueDrops struct {
 	Failed    int64 `json:"failed" doc:"The records that failed permanently while the queue had no dead-letter topic."`
-	Deleted   int64 `json:"deleted" doc:"The records that retention, a deletion of records or a recovery removed."`
+	Deleted   int64 `json:"deleted" doc:"The records and the waiting dead letters that retention, a deletion of records or a recovery removed."`
 	Compacted int64 `json:"compacted" doc:"The records that compaction removed."`
 	Skipped   int64 `json:"skipped" doc:"The records that a reset passed over."`
 	LastMs    int64 `json:"last_ms" doc:"When the last record was dropped, in milliseconds since the Unix epoch."`
@@ -36,7 +36,7 @@ type QueueSummary struct {
 	Counts                QueueCounts `json:"counts" doc:"The unsettled records of those topics."`
 	OldestDueAgeMs        int64       `json:"oldest_due_age_ms" doc:"How long the oldest ready record has been due, or 0."`
 	UnavailablePartitions int32       `json:"unavailable_partitions" doc:"The number of partitions that the counts omit, because their leaders did not respond."`
-	DeadLetterTopic       string      `json:"dead_letter_topic,omitzero" example:"emails-dead" doc:"The topic for the records that are rejected or reach the delivery limit. Without one, they are dropped. It is (hidden) if the caller may not see the name."`
+	DeadLetterTopic       string      `json:"dead_letter_topic,omitzero" example:"emails-dead" doc:"The topic for the records that are rejected or reach the delivery limit. It is absent if they are dropped. Unless the queue names a topic, it is one of the automatic topics __dead.TOPIC, which exist from their first letters on. It is (hidden) if the caller may not see the name."`
 	Dropped               *QueueDrops `json:"dropped,omitzero" doc:"The dropped records of those topics. It is absent if none were counted. Counting requires feature level 17."`
 	UnusableDueTimes      int64       `json:"unusable_due_times,omitzero" doc:"The records so far whose header streamhouse-deliver-at was malformed, or later than the topic config queue.retention.ms allows."`
 	DeletedTopics         []string    `json:"deleted_topics,omitzero" doc:"The topics that were deleted while the queue consumed them, together with their unsettled records. A name remains until the queue adds or removes it."`

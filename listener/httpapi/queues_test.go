@@ -24,7 +24,7 @@ func newQueueFixture(t *testing.T, values ...string) *fixture {
 	for i, value := range values {
 		f.writeBinary(map[string]any{"value": value, "timestamp_ms": time.Now().UnixMilli() + int64(i)})
 	}
-	configs := map[string]string{groupconfig.DeadLetterTopic: "letters", groupconfig.LockDurationMs: "3600000"}
+	configs := map[string]string{groupconfig.DeadLetterTopic: "letters", groupconfig.LockDurationMs: "3600000", groupconfig.BackoffMs: "0"}
 	call[noContent](f, http.MethodPost, "/queues", f.marshal(NewQueue{Name: "q", Topics: []string{"t"}, Configs: configs}))
 	return f
 }
@@ -73,7 +73,7 @@ func TestQueuesAreListedAndAltered(t *testing.T) {
 		{groupconfig.DeadLetterTopic, "", false, ""},
 		{groupconfig.MaxLocks, "100000", true, `The value "200000" cannot take effect (must be from 100 to 100000), so 100000 applies.`},
 	})
-	require.Equal(t, []string{"reset", "alter_configs", "delete"}, q.Actions)
+	require.Equal(t, []string{"reset", "redrive", "alter_configs", "delete"}, q.Actions)
 }
 
 func TestQueueOmitsTheFiguresOfUnavailablePartitions(t *testing.T) {
@@ -165,7 +165,7 @@ func TestRedriveSkipsUndeliverableLettersOnRequest(t *testing.T) {
 	require.Len(t, call[RecordPage](f, http.MethodGet, "/topics/letters/records?wait_ms=20000", "").Records, 1)
 	topic, _ := f.Meta.View().Topic("t")
 	f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: "q", Id: 2, Unsubscribe: [][]byte{topic.UUID[:]}}))
-	require.EqualValues(t, 1, call[RedriveResult](f, http.MethodPost, "/queues/q/redrive", "").Waiting)
+	f.do(http.MethodPost, "/queues/q/redrive", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
 	require.Equal(t, new(int64(1)), call[QueueList](f, http.MethodGet, "/queues", "").Queues[0].DeadLetters)
 	require.EqualValues(t, 1, call[RedriveResult](f, http.MethodPost, "/queues/q/redrive", `{"skip_undeliverable":true}`).Skipped)
 }

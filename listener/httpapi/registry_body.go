@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/schema"
 )
@@ -97,6 +98,9 @@ func (l *limited[T]) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	what := cmp.Or(d.StackPointer().LastToken(), "the request body")
 	if len(text) > maxRegistryFieldBytes {
 		return registry.CodeTooLarge.Errorf("%s has %d bytes; the limit is %d", what, len(text), maxRegistryFieldBytes)
+	}
+	if err := decodecost.Check(what, len(text), decodecost.JSON(text)); err != nil {
+		return registry.CodeTooLarge.Errorf("%s", err)
 	}
 	if err := json.Unmarshal(text, &l.value, registryDecodeOptions); err != nil {
 		return errMalformedBody(string(d.StackPointer()), err)

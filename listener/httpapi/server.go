@@ -43,8 +43,7 @@ type Config struct {
 	CallerOf func(*http.Request) auth.Caller
 	// WaitingFor describes what the node is waiting for before it calls Start. It may return an empty string.
 	WaitingFor func() string
-	// Hosts lists the names, other than localhost, under which clients reach a node that needs no credentials.
-	Hosts []string
+	Hosts      Hosts
 	// PathPrefix is the path below which clients reach the node, or empty. The caller removes it from requests.
 	PathPrefix string
 	// MaxRequestBytes limits the body of a produce request. The default is 16 MiB.

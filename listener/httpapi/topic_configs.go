@@ -31,8 +31,9 @@ type TopicConfigs struct {
 
 // ConfigChange describes changes to the configs of a topic.
 type ConfigChange struct {
-	Set   ConfigValues `json:"set,omitzero" example:"{\"retention.ms\":\"30d\"}" doc:"The configs to set, by name."`
-	Unset []string     `json:"unset,omitzero" example:"[\"retention.bytes\"]" doc:"The configs to reset to their defaults."`
+	Set     ConfigValues `json:"set,omitzero" example:"{\"retention.ms\":\"30d\"}" doc:"The configs to set, by name."`
+	Unset   []string     `json:"unset,omitzero" example:"[\"retention.bytes\"]" doc:"The configs to reset to their defaults."`
+	Confirm bool         `json:"confirm,omitzero" doc:"Accepts that the change can delete records. Without it, such a change of a topic that has records fails with CONFIRMATION_REQUIRED."`
 }
 
 // ConfigValues holds the values of topic configs by name.
@@ -85,7 +86,8 @@ type alterTopicConfigsInput struct {
 }
 
 func (s *Server) alterTopicConfigs(ctx context.Context, in *alterTopicConfigsInput) (*TopicConfigs, error) {
-	t, err := s.admin.AlterOneTopic(ctx, admin.TopicChange{Name: in.Topic, Set: in.Body.Set.strings(), Unset: in.Body.Unset})
+	b := &in.Body
+	t, err := s.admin.AlterOneTopic(ctx, admin.TopicChange{Name: in.Topic, Set: b.Set.strings(), Unset: b.Unset, Confirm: b.Confirm})
 	if err != nil {
 		return nil, err
 	}

@@ -35,6 +35,7 @@ type TopicUndelete struct {
 	NewName string       `json:"new_name,omitzero" example:"orders-old" doc:"The name under which the topic is restored. The default is its former name."`
 	Replace bool         `json:"replace,omitzero" doc:"Move the topic that now has the name to the trash. Otherwise, such a topic causes TOPIC_EXISTS."`
 	Configs ConfigValues `json:"configs,omitzero" example:"{\"retention.ms\":\"30d\"}" doc:"The configs to change in the same step, such as a retention.ms that keeps the restored records."`
+	Confirm bool         `json:"confirm,omitzero" doc:"Accept that the changed configs can delete records."`
 	DryRun  bool         `json:"dry_run,omitzero" doc:"Return the response or the error, but change nothing."`
 }
 
@@ -120,6 +121,7 @@ func (s *Server) undeleteTopic(ctx context.Context, in *undeleteTopicInput) (*Re
 	b := in.Body
 	res, err := s.admin.UndeleteTopic(ctx, &streamhousev1.UndeleteTopicRequest{
 		Name: in.Topic, Id: b.ID, NewName: b.NewName, Replace: b.Replace, SetConfig: b.Configs.strings(), ValidateOnly: b.DryRun,
+		Confirm: b.Confirm,
 	})
 	if err != nil {
 		return nil, err

@@ -100,6 +100,7 @@ type NewTopic struct {
 type TopicChange struct {
 	Partitions       int32 `json:"partitions,omitzero" minimum:"1" maximum:"100000" example:"12" doc:"The new number of partitions, which cannot decrease. Afterward, producers may send a key to a different partition."`
 	EnableCompaction bool  `json:"enable_compaction,omitzero" doc:"Start the compaction of a topic that has compaction_held."`
+	Confirm          bool  `json:"confirm,omitzero" doc:"Accepts that enable_compaction deletes records. It is required if the topic has any."`
 }
 
 // TopicPath holds the parameter that names a topic. An input type embeds it.
@@ -219,7 +220,9 @@ type alterTopicInput struct {
 }
 
 func (s *Server) alterTopic(ctx context.Context, in *alterTopicInput) (*Topic, error) {
-	t, err := s.admin.AlterOneTopic(ctx, admin.TopicChange{Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction})
+	t, err := s.admin.AlterOneTopic(ctx, admin.TopicChange{
+		Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction, Confirm: in.Body.Confirm,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,16 @@ func TestTopicLifecycle(t *testing.T) {
 	}
 }
 
+func TestLowerRetentionNeedsConfirm(t *testing.T) {
+	f := newFixture(t)
+	f.Meta.FinishUpgrade(t)
+	f.Store(t, f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0], "record")
+	f.do(http.MethodPatch, "/topics/t/configs", `{"set":{"retention.ms":90}}`).requireError(http.StatusConflict, "CONFIRMATION_REQUIRED")
+	call[TopicConfigs](f, http.MethodPatch, "/topics/t/configs", `{"set":{"retention.ms":90},"confirm":true}`)
+	topic, _ := f.Meta.View().Topic("t")
+	require.Equal(t, "90", topic.Config[fsm.ConfigRetentionMs])
+}
+
 func TestTopicConfigs(t *testing.T) {
 	f := newFixture(t)
 	f.Meta.FinishUpgrade(t)

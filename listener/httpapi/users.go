@@ -93,7 +93,8 @@ func (s *Server) registerUsers() {
 	handle(s, route{ID: "CreateUser", Method: http.MethodPost, Path: "/users", Tag: tag, Summary: "Create a user"}, s.createUser)
 	handle(s, route{ID: "AlterUser", Method: http.MethodPatch, Path: "/users/{user}", Tag: tag, Summary: "Change a user"}, s.alterUser)
 	handle(s, route{
-		ID: "DeleteUser", Method: http.MethodDelete, Path: "/users/{user}", Tag: tag, Summary: "Delete a user with its credentials and quotas",
+		ID: "DeleteUser", Method: http.MethodDelete, Path: "/users/{user}", Tag: tag,
+		Summary: "Delete a user with its credentials, quotas and allow ACLs",
 	}, s.deleteUser)
 	handle(s, route{
 		ID: "SetPassword", Method: http.MethodPut, Path: "/users/{user}/password", Tag: tag, Summary: "Set a user's password",

@@ -14,9 +14,9 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// isInternalTopic reports whether Kafka reserves a name for one of its internal topics.
+// isInternalTopic reports whether a name is reserved for an internal topic of Kafka, or for automatic dead letters.
 func isInternalTopic(name string) bool {
-	return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state"
+	return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state" || fsm.IsLetterTopic(name)
 }
 
 // canAutoCreate reports whether a topic may be created automatically. Kafka's internal topics are excluded, because a

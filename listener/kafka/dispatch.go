@@ -65,7 +65,15 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 		return nil, badFrame("unsupported request %s, version %d", r.key.Name(), r.version)
 	}
 	req.SetVersion(r.version)
-	if err := req.ReadFrom(r.body); err != nil {
+	held, err := c.server.decode(ctx, req, r.body)
+	if held > 0 {
+		releaseFrame := r.release
+		r.release = func() {
+			releaseFrame()
+			c.server.decoded.Release(held)
+		}
+	}
+	if err != nil {
 		return nil, badFrame("failed to decode request %s, version %d: %s", r.key.Name(), r.version, err)
 	}
 	ctx = c.elections.observe(ctx, req)

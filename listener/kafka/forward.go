@@ -257,7 +257,12 @@ func (s *Server) ServeForwarded(ctx context.Context, r routing.KafkaRequest) ([]
 		return nil, reason.Invalid("key", "request %s, version %d is not supported", kmsg.NameForKey(r.Key), r.Version)
 	}
 	req.SetVersion(r.Version)
-	if err := req.ReadFrom(r.Body); err != nil {
+	held, err := s.decode(ctx, req, r.Body)
+	defer s.decoded.Release(held)
+	if err != nil && ctx.Err() != nil {
+		return nil, err
+	}
+	if err != nil {
 		return nil, reason.Invalid("body", "failed to decode request %s: %s", kmsg.NameForKey(r.Key), err)
 	}
 	slot, ok := forwardedSlot(req)

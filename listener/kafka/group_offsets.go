@@ -6,12 +6,12 @@ import (
 	"errors"
 	"math"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
@@ -58,7 +58,7 @@ func (c *requestContext) commitRequest(r *kmsg.OffsetCommitRequest) *broker.Offs
 		},
 		Reset: c.fromAdminClient(),
 	}
-	nowMs := time.Now().UnixMilli()
+	nowMs := clustertime.Now().UnixMilli()
 	for i, t := range r.Topics {
 		partitions := make([]broker.PartitionCommit, len(t.Partitions))
 		for j, p := range t.Partitions {

@@ -29,7 +29,8 @@ type Config struct {
 	Admin  *admin.Admin
 	// NodeID is the id of this node.
 	NodeID string
-	// MaxInflightBytes limits the total size of the requests in flight. The same limit applies separately to responses.
+	// MaxInflightBytes limits the total size of the requests in flight. The same limit applies separately to their
+	// decoded form, and to responses.
 	// The default is 64 MiB.
 	MaxInflightBytes int64
 	// MaxRequestBytes limits the size of a request, and the total size of the records in a response. One produce
@@ -74,6 +75,7 @@ type Server struct {
 	apis         map[kmsg.Key]api
 	sessions     *sessionCache
 	requests     *inflight.Limiter
+	decoded      *inflight.Limiter // what the requests need once they are decoded
 	responses    *inflight.Limiter
 	oversized    chan struct{} // a semaphore, held while a request above MaxRequestBytes is in flight
 	stallTimeout time.Duration
@@ -125,8 +127,8 @@ func NewServer(cfg Config) (*Server, error) {
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
 		leaderless: newLeaderlessCounter(cfg.Registerer), software: lru.New[softwareKey, string](),
-		staleConnections: newStaleConnectionCounter(cfg.Registerer),
-		stallTimeout:     stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
+		staleConnections: newStaleConnectionCounter(cfg.Registerer), decoded: inflight.NewSoftLimiter(cfg.MaxInflightBytes),
+		stallTimeout: stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
 	}, nil
 }
 

@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,6 +19,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
@@ -148,7 +148,7 @@ func propose(ctx context.Context, meta Metadata, m *fsm.Mirror, changes []change
 		}
 		add, remove := toProto(changes[:n])
 		_, err := meta.Propose(ctx, fsm.NewCommand(&metav1.ChangeMirror{
-			Name: m.Name, Id: m.ID, TimeMs: time.Now().UnixMilli(),
+			Name: m.Name, Id: m.ID, TimeMs: clustertime.Now().UnixMilli(),
 			Change: &metav1.ChangeMirror_SyncAcls_{SyncAcls: &metav1.ChangeMirror_SyncAcls{Add: add, Remove: remove}},
 		}))
 		if err != nil {

@@ -131,6 +131,18 @@ func TestACLsOfPromotedTopicsDoNotFollowTheSource(t *testing.T) {
 	})
 }
 
+func TestDeletedUserKeepsOnlyTheACLsThatTheMirrorWouldRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
+		f.mustSync(allow("shop", "orders"), allow("shop", "outbox"))
+		f.promoteOrders()
+		users := auth.New(auth.Config{Metadata: f}).Admin()
+		require.NoError(t, users.CreateUser(t.Context(), "shop", false))
+		require.NoError(t, users.DeleteUser(t.Context(), "shop"))
+		f.requireACLs(allow("shop", "outbox"))
+	})
+}
+
 func TestSharedACLsChangeOnlyForUnpromotedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, false)

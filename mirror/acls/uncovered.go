@@ -24,7 +24,7 @@ func (p *plan) noteUncovered(view *fsm.View, m *fsm.Mirror) {
 		for n := len(t.Name); n > 0 && !covered; n-- {
 			covered = prefixes[t.Name[:n]]
 		}
-		if !covered && t.Mirrored() {
+		if !covered && t.Mirrored() && !fsm.IsLetterTopic(t.Name) { // Letters have the ACLs of their topic.
 			uncovered = append(uncovered, t.Name)
 		}
 	}

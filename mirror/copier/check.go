@@ -12,6 +12,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/verify"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -168,10 +169,11 @@ func position(view *fsm.View, id uint64, start source.Offset) checked {
 
 // expectsGaps reports whether a healthy source deletes a topic's records before they are copied. The first copy starts
 // with the records that expire next, and would follow their deletion anyway. Kafka Streams deletes the records of a
-// repartition topic as soon as it has processed them.
+// repartition topic as soon as it has processed them. An erasure trims an automatic dead-letter topic up to its newest
+// letters, after it has appended the waiting ones again.
 func expectsGaps(view *fsm.View, t *fsm.Topic) bool {
 	config := t.EffectiveConfig()
-	return view.FollowsSourceRetention(t) && InFirstCopy(t) ||
+	return view.FollowsSourceRetention(t) && InFirstCopy(t) || fsm.IsLetterTopic(t.Name) ||
 		strings.HasSuffix(t.Name, "-repartition") && config.RetentionMs == fsm.Unlimited && config.RetentionBytes == fsm.Unlimited
 }
 
@@ -262,7 +264,7 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 func recentFrom(ctx context.Context, pages *page.Cache, t *fsm.Topic, p *fsm.Partition) (int64, error) {
 	config, _ := t.CompactionConfig()
 	// A record is fetched before its upload, which may be delayed, so only half of that time is certain.
-	from, sinceMs := p.NextBase(), time.Now().UnixMilli()-config.DeleteRetentionMs/2
+	from, sinceMs := p.NextBase(), clustertime.Now().UnixMilli()-config.DeleteRetentionMs/2
 	for i := len(p.Segments) - 1; i >= 0 && config.DeleteRetentionMs >= MinStaleLag.Milliseconds(); i-- {
 		s := &p.Segments[i]
 		firstMs, lastMs := s.UploadTimes()

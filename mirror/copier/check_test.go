@@ -54,6 +54,8 @@ func TestDetectsDivergence(t *testing.T) {
 		{"longer", 5, func(f *fixture, l *sourcetest.Log) { f.fill(20, 1)(l) }, "at offset 9"},
 		{"record for the marker", 10, func(f *fixture, l *sourcetest.Log) { f.fill(2, 1)(l) }, "at offset 10, the source has a record"},
 		{"aborted by a recovery", 10, func(_ *fixture, l *sourcetest.Log) { l.Finish(7, 8, false) }, "the transaction markers differ"},
+		{"offset gap", 5, func(_ *fixture, l *sourcetest.Log) { l.SkipGap(fsm.OffsetGap) }, "at offset 9, the source has the offset gap"},
+		{"offset gap for the marker", 10, func(_ *fixture, l *sourcetest.Log) { l.SkipGap(fsm.OffsetGap) }, "at offset 10, the source has the offset gap"},
 		{"compacted since", 5, func(f *fixture, l *sourcetest.Log) {
 			f.fill(20, 1)(l)
 			l.Remove(6, 15)
@@ -133,7 +135,7 @@ func TestGapStopsTheTopicUntilItIsSkipped(t *testing.T) {
 func TestSkipsGapsDuringTheFirstCopyAndInRepartitionTopics(t *testing.T) {
 	withFixture(t, options{}, func(f *fixture) {
 		f.start()
-		for _, topic := range []string{"first", "app-repartition", "later", "empty"} {
+		for _, topic := range []string{"first", "app-repartition", "__dead.first", "later", "empty"} {
 			f.addTopic(topic, 1)
 			if advance(time.Second); topic != "empty" {
 				f.write(topic, 3)
@@ -148,6 +150,7 @@ func TestSkipsGapsDuringTheFirstCopyAndInRepartitionTopics(t *testing.T) {
 		}
 		f.awaitCopy("first")
 		f.awaitCopy("app-repartition")
+		f.awaitCopy("__dead.first")
 		f.awaitFault("later", fsm.FaultGap, "offsets 3 to 5")
 		require.Zero(f.t, f.partition("later", 0).LogStart)
 		f.awaitFault("empty", fsm.FaultGap, "offsets 0 to 5")

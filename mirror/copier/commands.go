@@ -9,6 +9,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // trimInterval is the least time between two proposals of a stream to follow the source's log start offsets.
@@ -38,7 +39,7 @@ func (s *stream) startStop(ctx context.Context, faulty []*partition) {
 			topics[p.topic] = true
 			s.log.ErrorContext(ctx, "failed to copy a topic; stopping it", "topic", p.topic.Name, "error", p.err)
 			commands = append(commands, fsm.NewCommand(&metav1.ChangeMirror{
-				Name: s.link.name, Id: s.link.id, TimeMs: time.Now().UnixMilli(), Topics: [][]byte{p.topic.UUID[:]},
+				Name: s.link.name, Id: s.link.id, TimeMs: clustertime.Now().UnixMilli(), Topics: [][]byte{p.topic.UUID[:]},
 				Change: &metav1.ChangeMirror_Stop_{Stop: &metav1.ChangeMirror_Stop{Fault: f.kind, Message: p.err.Error()}},
 			}))
 		}
@@ -103,7 +104,9 @@ func (s *stream) withdrawIfRefuted(ctx context.Context, now time.Time) {
 }
 
 func trimCommand(partitionID uint64, start int64) *metav1.Command {
-	return fsm.NewCommand(&metav1.TrimPartition{PartitionId: partitionID, LogStartOffset: start, TimeMs: time.Now().UnixMilli(), Mirrored: true})
+	return fsm.NewCommand(&metav1.TrimPartition{
+		PartitionId: partitionID, LogStartOffset: start, TimeMs: clustertime.Now().UnixMilli(), Mirrored: true,
+	})
 }
 
 // propose proposes commands once. It ignores rejections, which only mean that this node's view was stale.

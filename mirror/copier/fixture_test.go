@@ -68,10 +68,14 @@ func withFixture(t *testing.T, o options, test func(*fixture)) {
 		f.putTime.Store(int64(50 * time.Millisecond))
 		f.mustApply(fsm.NewCommand(&metav1.InitCluster{ClusterId: "c", ClusterName: "c", Shards: o.shards}))
 		f.mustApply(fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevel}))
+		var excluded []string
+		if len(o.groups) == 0 { // The trims would otherwise wait for the copier of the offsets.
+			excluded = []string{".*"}
+		}
 		f.change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_Create_{Create: &metav1.ChangeMirror_Create{
 			SourceClusterId: o.clusterID, Spec: &metav1.MirrorSpec{
 				Source: []string{sourcetest.Addr}, Topics: []string{".*"}, Groups: o.groups, Keep: o.keep, MaxBytesPerSecond: o.rate,
-				IntervalMs: cmp.Or(o.interval, 2*time.Second).Milliseconds(),
+				IntervalMs: cmp.Or(o.interval, 2*time.Second).Milliseconds(), ExcludeGroups: excluded,
 			},
 		}}})
 		test(f)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // MinStaleLag keeps the normal lag of a mirror, or an election, from stopping a topic with a tiny delete.retention.ms.
@@ -34,7 +35,7 @@ func StaleMessage(t *fsm.Topic, c fsm.CompactionConfig) string {
 func (s *stream) checkTombstones(p *partition) error {
 	config, compacted := p.topic.CompactionConfig()
 	m, ok := s.link.mirror(s.cfg.Metadata.View())
-	if ok && compacted && InFirstCopy(p.topic) && time.Now().UnixMilli()-p.topic.CreatedMs > StaleAfterMs(m, config) {
+	if ok && compacted && InFirstCopy(p.topic) && clustertime.Now().UnixMilli()-p.topic.CreatedMs > StaleAfterMs(m, config) {
 		return faultf(fsm.FaultStale, "%s", StaleMessage(p.topic, config))
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -176,14 +177,14 @@ func (s *stream) upload(ctx context.Context, segments []plannedSegment, previous
 	if previous != nil && previous.err != nil {
 		// The janitor would keep an unlisted object for as long as it extends past the end of a partition.
 		return nil, errors.Join(errAfterFailure, s.propose(ctx, "drop an object", fsm.NewCommand(&metav1.DropObjects{
-			Objects: []string{name}, TimeMs: time.Now().UnixMilli(),
+			Objects: []string{name}, TimeMs: clustertime.Now().UnixMilli(),
 		})))
 	}
 	if err != nil {
 		return nil, err
 	}
 	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, name, fsm.NewCommand(&metav1.CommitSegments{
-		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: s.shard, Segments: obj.Segments, TimeMs: time.Now().UnixMilli(),
+		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: s.shard, Segments: obj.Segments, TimeMs: clustertime.Now().UnixMilli(),
 	}))
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
@@ -66,6 +67,12 @@ type published struct {
 	spec *metav1.MirrorSpec
 }
 
+// covers reports whether the groups have been read with the selection of a spec.
+func (p *published) covers(spec *metav1.MirrorSpec) bool {
+	return p.spec != nil && slices.Equal(p.spec.GetGroups(), spec.GetGroups()) &&
+		slices.Equal(p.spec.GetExcludeGroups(), spec.GetExcludeGroups())
+}
+
 // NewCopier returns a Copier. It starts no goroutines.
 func NewCopier(cfg Config, m *fsm.Mirror) *Copier {
 	c := &Copier{cfg: cfg, mirror: m, latest: &round{}, ranAt: make(map[string]time.Time)}
@@ -77,8 +84,8 @@ func NewCopier(cfg Config, m *fsm.Mirror) *Copier {
 func (c *Copier) Status() Status {
 	p := c.status.Load()
 	s := p.Status
-	if m, ok := c.current(c.cfg.Metadata.View()); ok && len(m.Spec.GetGroups()) > 0 && !m.Finished && !m.GroupsReleased && s.Err == nil &&
-		(!slices.Equal(p.spec.GetGroups(), m.Spec.GetGroups()) || !slices.Equal(p.spec.GetExcludeGroups(), m.Spec.GetExcludeGroups())) {
+	view := c.cfg.Metadata.View()
+	if m, ok := c.current(view); ok && view.CopiesGroups(m) && !m.Finished && !m.GroupsReleased && s.Err == nil && !p.covers(m.Spec) {
 		s.Notices = slices.Clip(s.Notices)
 		s.miss("", "the state of the source's groups is unknown, because they have not been read yet, or the mirror is paused")
 	}
@@ -162,11 +169,11 @@ func (c *Copier) read(ctx context.Context, m *fsm.Mirror) error {
 	if c.pending != nil && !proto.Equal(c.pending.spec, m.Spec) { // It may not wait for all topics that are selected now.
 		c.pending = nil
 	}
-	if len(m.Spec.GetGroups()) == 0 {
+	view := c.cfg.Metadata.View()
+	if !view.CopiesGroups(m) {
 		c.latest, c.storeErr, c.held = &round{}, nil, nil
 		return nil
 	}
-	view := c.cfg.Metadata.View()
 	r, err := startRound(ctx, view, c.cfg.Router, m)
 	if err != nil {
 		return err
@@ -199,7 +206,7 @@ func (c *Copier) readSource(ctx context.Context, r *round, m *fsm.Mirror) error 
 	if err != nil {
 		return err
 	}
-	if err := r.readSource(ctx, client, m); err != nil || len(r.groups) == 0 {
+	if err := r.readSource(ctx, c.cfg.Metadata.View(), client, m); err != nil || len(r.groups) == 0 {
 		return err
 	}
 	// With a stale view, the round would not wait for a topic that has been resumed.
@@ -230,7 +237,7 @@ func (r *round) needsSource(view *fsm.View, m *fsm.Mirror) bool {
 		}
 	}
 	for t := range view.MirrorTopics(m.Name) {
-		if time.Since(time.UnixMilli(t.Mirror.GetPhaseMs())) < watchAfterPromotion {
+		if clustertime.Since(time.UnixMilli(t.Mirror.GetPhaseMs())) < watchAfterPromotion {
 			return true
 		}
 	}
@@ -273,7 +280,7 @@ func (c *Copier) publish(ctx context.Context, m *fsm.Mirror, readErr error) {
 func (c *Copier) Final(ctx context.Context) error {
 	view := c.cfg.Metadata.View()
 	m, ok := c.current(view)
-	if !ok || m.GroupsReleased || len(m.Spec.GetGroups()) == 0 {
+	if !ok || m.GroupsReleased || !view.CopiesGroups(m) {
 		return nil
 	}
 	r, err := startRound(ctx, view, c.cfg.Router, m)
@@ -307,7 +314,7 @@ func (c *Copier) Final(ctx context.Context) error {
 // copied before. The deletion of its last topic can finish the mirror at any time, and it then ignores all other groups.
 func (r *round) canDefer(m *fsm.Mirror, tm topicMap) bool {
 	for name, g := range r.groups {
-		if here := r.here(name); here.IsCopy() && !tm.pending(g, here) || here.Mirror(tm.view) == nil {
+		if here := r.here(name); here.IsCopy() && !tm.pending(g, here) || here.MirrorFor(tm.view, m) == nil {
 			continue
 		}
 		for tp := range g.offsets {

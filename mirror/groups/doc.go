@@ -21,6 +21,9 @@
 // Two things do not wait for a round. A group gets a placeholder at the start of each partition in which it has no offset
 // here. And the trim limits follow the source's log start offsets, as far as no copied group still needs the records.
 //
+// A mirror without group patterns reads all groups of the source in step 2, and keeps those that have offsets in its
+// topics.
+//
 // The start offsets of share groups take the same steps, but are stored in the metadata, and need no takeover.
 //
 // Takeovers runs on every node, and tells its coordinators when a group has left the source. Package group holds the

@@ -296,6 +296,7 @@ func TestStandbyKeepsOffsetsThatTheSourceHasLost(t *testing.T) {
 		f.setGroup("g", fakeGroup{})
 		f.rounds(2)
 		require.Contains(t, format(f.copier.Status()), "this standby keeps them")
+		f.promote("in")
 		require.NoError(t, f.admit("g"))
 		require.Equal(t, positions{"in": 5}, f.stored("g"))
 	})
@@ -336,11 +337,11 @@ func TestCopiesOfAnOppositeMirrorAreNotTakenForActivity(t *testing.T) {
 func TestGroupsFollowAnAlteredSpec(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		f.alter("m", func(s *metav1.MirrorSpec) { s.Groups = nil })
+		f.alter("m", func(s *metav1.MirrorSpec) { s.Groups, s.ExcludeGroups = nil, []string{".*"} })
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
 		f.rounds(1)
 		require.Empty(t, format(f.copier.Status()))
-		f.alter("m", func(s *metav1.MirrorSpec) { s.Groups = []string{".*"} })
+		f.alter("m", func(s *metav1.MirrorSpec) { s.Groups, s.ExcludeGroups = []string{".*"}, nil })
 		require.Contains(t, missing(f.copier.Status()), "unknown")
 		f.rounds(1)
 		require.Equal(t, positions{"in": 5}, f.stored("g"))

@@ -36,7 +36,7 @@ func (c *Copier) watchPartitions(ctx context.Context) {
 // placeInAdded stores placeholders in the partitions that were added between two views. It does not need the source.
 func (c *Copier) placeInAdded(ctx context.Context, before, view *fsm.View) error {
 	m, ok := c.current(view)
-	if !ok || len(m.Spec.GetGroups()) == 0 || m.GroupsReleased {
+	if !ok || !view.CopiesGroups(m) || m.GroupsReleased {
 		return nil
 	}
 	tm, added := newTopicMap(view, m, nil), make(map[string][]uint64)

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -12,6 +13,31 @@ import (
 
 // A consumer without an offset, or with one below the log start offset, skips to the end by default. Such a group gets a
 // placeholder at the start of the copy. That can only repeat records, so it need not wait for any output.
+
+// Claim stores the placeholders of a mirror that selects groups by topic, without waiting for its next round. Until a
+// group has its first copy, its coordinator cannot know that it must wait for the source.
+func Claim(ctx context.Context, cfg Config, m *fsm.Mirror) error {
+	if err := cfg.Metadata.Barrier(ctx); err != nil {
+		return err
+	}
+	view := cfg.Metadata.View()
+	if !view.SelectsGroupsByTopic(m) || m.Paused || m.Finished {
+		return nil
+	}
+	client, err := cfg.Pool.Get(m)
+	if err != nil {
+		return err
+	}
+	r, err := startRound(ctx, view, cfg.Router, m)
+	if err != nil {
+		return err
+	}
+	if err := r.readSource(ctx, view, client, m); err != nil {
+		return err
+	}
+	maps.DeleteFunc(r.groups, func(name string, _ *sourceGroup) bool { return r.here(name).IsCopy() })
+	return r.place(ctx, cfg, m, nil)
+}
 
 // place stores the placeholders that the groups of the round need. waiting is the round that is stored next, or nil.
 func (r *round) place(ctx context.Context, cfg Config, m *fsm.Mirror, waiting *round) error {

@@ -56,7 +56,10 @@ func startRound(ctx context.Context, view *fsm.View, router *routing.Router, m *
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	r := &round{started: time.Now(), spec: m.Spec, local: make(map[string]group.Mirrored), skipped: make(map[string]string)}
-	shards := slots.Shards(view)
+	shards, patterns := slots.Shards(view), m.Spec.GetGroups()
+	if view.SelectsGroupsByTopic(m) {
+		patterns = []string{"(?s).*"}
+	}
 	byShard := make([][]group.Mirrored, len(shards))
 	var requests errgroup.Group
 	requests.SetLimit(concurrentRequests)
@@ -64,7 +67,7 @@ func startRound(ctx context.Context, view *fsm.View, router *routing.Router, m *
 		requests.Go(func() error {
 			call := routing.Call{Shard: number, Idempotent: true, Read: true, AttemptTimeout: attemptTimeout}
 			return router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
-				byShard[i], err = t.MirroredGroups(ctx, m.Spec.GetGroups())
+				byShard[i], err = t.MirroredGroups(ctx, patterns)
 				return err
 			})
 		})
@@ -73,7 +76,7 @@ func startRound(ctx context.Context, view *fsm.View, router *routing.Router, m *
 		return nil, fmt.Errorf("list the consumer groups of this cluster: %w", err)
 	}
 	for _, g := range slices.Concat(byShard...) {
-		if m.Groups.Match(g.Name) { // The coordinators do not apply the exclusions.
+		if view.MaySelectGroup(m, g.Name) { // The coordinators do not apply the exclusions.
 			r.local[g.Name] = g
 		}
 	}
@@ -88,10 +91,10 @@ func (r *round) here(name string) *group.Mirrored {
 }
 
 // readSource reads the groups with their offsets, and then the topics, which also checks the source's cluster id.
-func (r *round) readSource(ctx context.Context, client *source.Client, m *fsm.Mirror) error {
+func (r *round) readSource(ctx context.Context, view *fsm.View, client *source.Client, m *fsm.Mirror) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	groups, err := listGroups(ctx, client, m.Groups.Match)
+	groups, err := listGroups(ctx, client, func(name string) bool { return view.MaySelectGroup(m, name) })
 	if err != nil {
 		return err
 	}
@@ -101,6 +104,20 @@ func (r *round) readSource(ctx context.Context, client *source.Client, m *fsm.Mi
 			groups[name] = &sourceGroup{}
 		}
 	}
+	fetchAllOffsets(ctx, client, groups)
+	if view.SelectsGroupsByTopic(m) {
+		r.selectByTopic(view, m, groups)
+	}
+	fetchShareConfigs(ctx, client, groups)
+	meta, err := client.Metadata(ctx)
+	if err == nil {
+		r.groups, r.topics, r.fresh = groups, meta.Topics, true
+	}
+	return err
+}
+
+// fetchAllOffsets sets the committed offsets or the start offsets of each group that can be copied, or its error.
+func fetchAllOffsets(ctx context.Context, client *source.Client, groups map[string]*sourceGroup) {
 	consumer, share := make(map[string]*sourceGroup), make(map[string]*sourceGroup)
 	for name, g := range groups {
 		switch {
@@ -112,12 +129,7 @@ func (r *round) readSource(ctx context.Context, client *source.Client, m *fsm.Mi
 		}
 	}
 	fetchOffsets(ctx, client, consumer, false)
-	fetchShareGroups(ctx, client, share)
-	meta, err := client.Metadata(ctx)
-	if err == nil {
-		r.groups, r.topics, r.fresh = groups, meta.Topics, true
-	}
-	return err
+	fetchStartOffsets(ctx, client, share)
 }
 
 // unsupported says why a group cannot be copied, or returns "".
@@ -229,9 +241,9 @@ func (r *round) noteWritten(name string, next *group.Copy) {
 // copies reports whether a mirror is the one that copies a group of its source.
 func copies(view *fsm.View, m *fsm.Mirror, g *sourceGroup, here *group.Mirrored) bool {
 	if g.groupType == typeShare {
-		return m.Groups.Match(here.Name) && shareObstacle(view, m, here) == ""
+		return view.MaySelectGroup(m, here.Name) && shareObstacle(view, m, here) == ""
 	}
-	owner := here.Mirror(view)
+	owner := here.MirrorFor(view, m)
 	_, isQueue := view.ShareGroup(here.Name)
 	return !isQueue && owner != nil && owner.ID == m.ID && !owner.Paused
 }

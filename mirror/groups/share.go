@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
@@ -18,10 +19,8 @@ import (
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
-// fetchShareGroups sets the start offsets and the configs of each share group, or its error. A group whose configs are
-// unknown is not copied, because with the defaults it would deliver aborted records and drop dead letters. A value that
-// is known but cannot take effect is copied, and addShareGroup reports it.
-func fetchShareGroups(ctx context.Context, client *source.Client, groups map[string]*sourceGroup) {
+// fetchStartOffsets sets the start offsets or the error of each share group.
+func fetchStartOffsets(ctx context.Context, client *source.Client, groups map[string]*sourceGroup) {
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(groups)), groupsPerRequest) {
 		req := &kmsg.DescribeShareGroupOffsetsRequest{}
 		for _, name := range names {
@@ -38,10 +37,21 @@ func fetchShareGroups(ctx context.Context, client *source.Client, groups map[str
 				}
 				return startOffsetsOf(res)
 			})
+	}
+}
+
+// fetchShareConfigs sets the configs or the error of the share groups among groups. A group whose configs are unknown
+// is not copied, because with the defaults it would deliver aborted records and drop dead letters. A value that is
+// known but cannot take effect is copied, and addShareGroup reports it.
+func fetchShareConfigs(ctx context.Context, client *source.Client, groups map[string]*sourceGroup) {
+	share := slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), func(name string) bool {
+		return groups[name].groupType != typeShare || groups[name].offsets == nil
+	})
+	for names := range slices.Chunk(share, groupsPerRequest) {
 		configs, err := client.GroupConfigs(ctx, names...)
 		for _, name := range names {
 			g := groups[name]
-			if g.err = cmp.Or(g.err, err, configs[name].Err); g.err == nil {
+			if g.err = cmp.Or(err, configs[name].Err); g.err == nil {
 				g.config, g.err = shareConfigOf(configs[name])
 			}
 			if g.err != nil {
@@ -109,7 +119,30 @@ func shareObstacle(view *fsm.View, m *fsm.Mirror, here *group.Mirrored) string {
 	if owner, ok := otherOwner(view, m, here.Name); ok {
 		return "it is left to mirror " + owner.Name + ", which also selects it"
 	}
+	if view.SelectsGroupsByTopic(m) && isLocalQueue(view, here.Name) {
+		return "it is not copied, because a queue with its name was already in use here; select it with --groups, or exclude it from the mirror"
+	}
 	return ""
+}
+
+// isLocalQueue reports whether a queue has topics, and no mirror has ever set one of its start offsets. The offsets of
+// the source would make it skip jobs. A redrive group counts as its queue, because the cluster creates it by itself.
+func isLocalQueue(view *fsm.View, name string) bool {
+	name = strings.TrimSuffix(name, fsm.RedriveSuffix)
+	queue, exists := view.ShareGroup(name)
+	if !exists {
+		return false
+	}
+	topics := view.ShareTopics(queue)
+	for _, t := range topics {
+		for _, id := range t.PartitionIDs {
+			start, _ := view.ShareStart(name, id)
+			if _, copied := start.SourceOffset(); copied {
+				return false
+			}
+		}
+	}
+	return len(topics) > 0
 }
 
 // otherOwner returns the mirror that copies a share group instead of m.

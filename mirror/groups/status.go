@@ -56,14 +56,14 @@ func (s *Status) fail(err error) {
 
 // List describes the groups of a mirror without changing them. The mirror need not exist yet.
 func List(ctx context.Context, view *fsm.View, router *routing.Router, client *source.Client, m *fsm.Mirror) (s Status, err error) {
-	if len(m.Spec.GetGroups()) == 0 {
+	if !view.CopiesGroups(m) {
 		return s, nil
 	}
 	r, err := startRound(ctx, view, router, m)
 	if err != nil {
 		return s, err
 	}
-	if err := r.readSource(ctx, client, m); err != nil {
+	if err := r.readSource(ctx, view, client, m); err != nil {
 		return s, err
 	}
 	r.describe(&s, view, m)
@@ -77,7 +77,7 @@ func (r *round) describe(s *Status, view *fsm.View, m *fsm.Mirror) {
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		g, here := r.groups[name], r.here(name)
-		owner := here.Mirror(view)
+		owner := here.MirrorFor(view, m)
 		if _, exists := view.Mirror(m.Name); !exists && !here.InUse && (owner == nil || owner.Finished && owner.SourceClusterID == m.SourceClusterID) {
 			owner = m
 		}
@@ -116,9 +116,7 @@ func (r *round) describe(s *Status, view *fsm.View, m *fsm.Mirror) {
 			continue
 		case known:
 			out.State = StateTakenOver
-			if notice := takeoverNotice(tm, g, here); notice != "" {
-				s.notify(name, notice)
-			}
+			s.describeTakenOver(m, tm, g, here)
 		case here.InUse:
 			out.State = StateTakenOver
 			s.describeInUse(name, m, tm, g)
@@ -165,13 +163,16 @@ func (s *Status) describeInUse(name string, m *fsm.Mirror, tm topicMap, g *sourc
 	}
 }
 
-func takeoverNotice(tm topicMap, g *sourceGroup, here *group.Mirrored) string {
-	switch {
-	case here.TakenOver && here.SourceSum != group.SourceUnchecked && g.sum(tm) > here.SourceSum:
-		return "it has committed at the source since its takeover; those offsets are not copied, so records may be processed twice"
+// describeTakenOver adds the notice of a group that still runs at the source. Its takeover may have been an accident,
+// and a promotion would then lose its real offsets.
+func (s *Status) describeTakenOver(m *fsm.Mirror, tm topicMap, g *sourceGroup, here *group.Mirrored) {
+	const notice = "it has committed at the source since its takeover; those offsets are not copied"
+	switch committed := here.TakenOver && here.SourceSum != group.SourceUnchecked && g.sum(tm) > here.SourceSum; {
+	case committed && !m.Finished && tm.readsMirrored(g):
+		s.miss(here.Name, notice+"; delete the group here to copy them again, or exclude it from the mirror to keep its offsets here")
+	case committed:
+		s.notify(here.Name, notice+", so records may be processed twice")
 	case g.members > 0:
-		return "it has members at the source although it was taken over; stop them, or records are processed twice"
-	default:
-		return ""
+		s.notify(here.Name, "it has members at the source although it was taken over; stop them, or records are processed twice")
 	}
 }

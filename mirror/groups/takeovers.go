@@ -89,10 +89,28 @@ func (t *Takeovers) Final(ctx context.Context, m *fsm.Mirror, name string, store
 			err = errors.New("the group is still committing offsets at the source")
 		}
 	}
-	if err == nil && outrunsOutput(t.meta.View(), m, name, res.offsets, stored) {
+	switch view := t.meta.View(); {
+	case err != nil:
+	case staysOnPrimary(view, m, name, res.offsets):
+		err = fmt.Errorf("this cluster is a standby; to move the group before its topics are promoted, name it in: "+
+			"streamhouse mirror alter %s --allow-takeover PATTERN", m.Name)
+	case outrunsOutput(view, m, name, res.offsets, stored):
 		err = errOutput
 	}
 	return res.offsets, res.sourceSum, err
+}
+
+// staysOnPrimary reports whether a standby must not take a group over. A consumer that uses the name of an idle group
+// would otherwise end the copying of its offsets. The promotion of one of its topics also allows the takeover, and a
+// group without offsets in the copies has nothing to lose.
+func staysOnPrimary(view *fsm.View, m *fsm.Mirror, name string, final []group.Offset) bool {
+	if !m.Spec.GetKeep() || view.FeatureLevel() < fsm.FeatureLevelSafeDefaults || m.AllowTakeover.Match(name) {
+		return false
+	}
+	return len(final) > 0 && !slices.ContainsFunc(final, func(o group.Offset) bool {
+		p, exists := view.Partition(o.PartitionID)
+		return exists && !view.TopicOf(p).Mirrored()
+	})
 }
 
 var errOutput = errors.New("its final offsets are copied only after the records that were written before them; " +

@@ -39,7 +39,7 @@ func TestTakeoverWaitsForMembersTransactionsAndRecords(t *testing.T) {
 
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 16, "out": 99}})
 		f.rounds(1)
-		require.Contains(t, format(f.copier.Status()), "g: it has committed at the source since its takeover")
+		require.Contains(t, missing(f.copier.Status()), "g: it has committed at the source since its takeover")
 		require.Equal(t, positions{"in": 15, "out": 10}, f.stored("g"))
 		require.Equal(t, 1, f.takeovers.stats(f.copier.mirror).takeovers)
 	})
@@ -99,7 +99,9 @@ func TestFinishedMirrorDoesNotDependOnItsSource(t *testing.T) {
 
 func TestStandbysAndStreamsApplicationsAreTakenOverOnlyWithTheirOutput(t *testing.T) {
 	for name, prepare := range map[string]func(*fixture){
-		"standby": func(f *fixture) { f.alter("m", func(s *metav1.MirrorSpec) { s.Keep = true }) },
+		"standby": func(f *fixture) {
+			f.alter("m", func(s *metav1.MirrorSpec) { s.Keep, s.AllowTakeover = true, []string{"g"} })
+		},
 		"streams": func(f *fixture) { f.addCopiedTopics("g-counts-changelog") },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -118,6 +120,29 @@ func TestStandbysAndStreamsApplicationsAreTakenOverOnlyWithTheirOutput(t *testin
 				f.setGroup("promoted", fakeGroup{offsets: positions{"in": 5}})
 				f.promote("in")
 				require.NoError(t, f.admit("promoted"), "a promotion of its input does not depend on other topics")
+			})
+		})
+	}
+}
+
+func TestStandbyTakesAGroupOverOnlyOnRequest(t *testing.T) {
+	for name, request := range map[string]func(*fixture){
+		"allowed":  func(f *fixture) { f.alter("m", func(s *metav1.MirrorSpec) { s.AllowTakeover = []string{"g"} }) },
+		"promoted": func(f *fixture) { f.promote("in") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.alter("m", func(s *metav1.MirrorSpec) { s.Keep, s.AllowTakeover = true, []string{"other"} })
+				f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
+				f.rounds(1)
+				f.requireWaiting("--allow-takeover")
+				require.NoError(t, f.admit("reports"), "the standby's own groups need no permission")
+				f.setGroup("g", fakeGroup{offsets: positions{"in": 8}})
+				f.rounds(1)
+				require.Equal(t, positions{"in": 8}, f.stored("g"))
+				request(f)
+				require.NoError(t, f.admit("g"))
 			})
 		})
 	}

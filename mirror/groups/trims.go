@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
@@ -28,7 +28,7 @@ func (c *Copier) limitTrims(ctx context.Context, m *fsm.Mirror) error {
 		return err
 	}
 	for _, other := range newTopicMap(view, m, nil).mirrors {
-		if len(other.Spec.GetGroups()) == 0 || other.GroupsReleased {
+		if !view.CopiesGroups(other) || other.GroupsReleased {
 			continue
 		}
 		if err := c.lowerForGroups(ctx, limits, m, other); err != nil {
@@ -46,7 +46,7 @@ func (c *Copier) limitTrims(ctx context.Context, m *fsm.Mirror) error {
 		}
 		if !maps.Equal(next, t.Mirror.GetTrimLimits()) {
 			commands = append(commands, fsm.NewCommand(&metav1.ChangeMirror{
-				Name: m.Name, Id: m.ID, TimeMs: time.Now().UnixMilli(), Topics: [][]byte{t.UUID[:]},
+				Name: m.Name, Id: m.ID, TimeMs: clustertime.Now().UnixMilli(), Topics: [][]byte{t.UUID[:]},
 				Change: &metav1.ChangeMirror_LimitTrims_{LimitTrims: &metav1.ChangeMirror_LimitTrims{Limits: next}},
 			}))
 		}
@@ -101,14 +101,14 @@ func (c *Copier) lowerForGroups(ctx context.Context, limits map[uint64]int64, m,
 	if err != nil {
 		return err
 	}
-	if err := r.readSource(ctx, client, other); err != nil {
+	if err := r.readSource(ctx, c.cfg.Metadata.View(), client, other); err != nil {
 		return err
 	}
 	view := c.cfg.Metadata.View()
 	for name, g := range r.groups {
 		here := r.here(name)
 		_, isQueue := view.ShareGroup(name)
-		copied := here.Mirror(view) != nil && !isQueue
+		copied := here.MirrorFor(view, other) != nil && !isQueue
 		if g.groupType == typeShare {
 			copied = !other.Finished && shareObstacle(view, other, here) == ""
 		}

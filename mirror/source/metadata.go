@@ -157,7 +157,9 @@ func (c *Client) metadata(ctx context.Context, via kmsg.Requestor, topics []kmsg
 }
 
 func newTopic(res *kmsg.MetadataResponseTopic) (Topic, error) {
-	t := Topic{Name: *res.Topic, ID: res.TopicID, Internal: res.IsInternal || slices.Contains(internalTopics, *res.Topic) || IsVendorTopic(*res.Topic)}
+	internal := res.IsInternal && !fsm.IsLetterTopic(*res.Topic) // Dead letters are copied with their topic.
+	internal = internal || slices.Contains(internalTopics, *res.Topic) || IsVendorTopic(*res.Topic)
+	t := Topic{Name: *res.Topic, ID: res.TopicID, Internal: internal}
 	if res.ErrorCode != 0 {
 		t.Err = CodeError(res.ErrorCode, fmt.Sprintf("describe topic %.255q", t.Name))
 		return t, nil

@@ -180,6 +180,8 @@ func (r *run) compare(ours, theirs entry) string {
 		if differingField(&ours.Record, &theirs.Record) != "" {
 			return "the transaction markers differ"
 		}
+	case ours.kind != absent && r.theirs.gaps.Skip(r.Next) > r.Next:
+		return fmt.Sprintf("the source has the offset gap of a recovery or a forced promotion, but the copy has %s", ours.kind)
 	case ours.kind == committed && theirs.kind == absent && r.Compacted:
 		r.noteRemoved(&ours.Record, false)
 	case ours.kind == committed || theirs.kind == committed || ours.kind == marker && theirs.kind == aborted:

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -49,6 +50,7 @@ type side struct {
 	entries []entry
 	end     int64          // the side has no other entries below this offset
 	pending []record.Batch // read from the copy, but not decoded yet
+	gaps    offsetset.Set  // the offset gaps that end below end
 }
 
 // seek drops the entries below offset, and returns the offset of the next one.
@@ -70,7 +72,10 @@ func (s *side) at(offset int64) entry {
 
 // add appends an entry, unless it is a marker that only stands in for removed records.
 func (s *side) add(r record.Record, k kind, producerID int64) {
-	if k != marker || producerID >= 0 && producerID != record.FillerProducerID {
+	switch {
+	case k == marker && producerID == record.FillerProducerID:
+		s.gaps.Add(r.Offset+1-record.GapBefore(r.Value), r.Offset+1)
+	case k != marker || producerID >= 0:
 		s.entries = append(s.entries, entry{r, k})
 	}
 }
@@ -78,7 +83,7 @@ func (s *side) add(r record.Record, k kind, producerID int64) {
 // readCopy decodes the copy's next batch.
 func (r *run) readCopy(ctx context.Context) error {
 	s := &r.ours
-	if s.entries = nil; len(s.pending) == 0 {
+	if s.entries, s.gaps = nil, nil; len(s.pending) == 0 {
 		stored, err := r.ReadCopy(ctx, r.Next)
 		if err == nil {
 			s.pending, err = record.SplitStored(stored.Batches)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"net"
 	"net/url"
 	"slices"
@@ -13,8 +14,8 @@ import (
 // NoAdminSocket is the value of --admin-socket that disables the socket.
 const NoAdminSocket = "off"
 
-// onNetwork reports whether any listener is on a non-loopback address and --insecure is not set.
-func (c *Config) onNetwork() bool {
+// OnNetwork reports whether any listener is on a non-loopback address and --insecure is not set.
+func (c *Config) OnNetwork() bool {
 	return !c.Insecure && slices.ContainsFunc(c.listeners(), func(l listener) bool {
 		host, _, _ := net.SplitHostPort(l.addr) // Validate reports a malformed address
 		return !isLoopback(host)
@@ -26,11 +27,41 @@ func (c *Config) onNetwork() bool {
 func (c *Config) completeAccess() {
 	switch {
 	case c.InitialSecurity != "":
-	case c.onNetwork():
+	case c.OnNetwork():
 		c.InitialSecurity = string(access.Enforce)
 	default:
 		c.InitialSecurity = string(access.Off)
 	}
+}
+
+// ChosenSecurity returns the value of --initial-security, or "" if that setting has its default.
+func (c *Config) ChosenSecurity() access.Mode {
+	if slices.ContainsFunc(c.given, func(g SourcedValue) bool { return g.Name == "initial-security" && g.Value != "" }) {
+		return access.Mode(c.InitialSecurity)
+	}
+	return ""
+}
+
+// AdvertisedHosts returns the host names and addresses that this node advertises to clients.
+func (c *Config) AdvertisedHosts() []string {
+	addrs := []string{c.AdvertisedClient(c.GRPCAddr), c.Advertised(c.HTTPAddr)}
+	for name, addr := range c.KafkaAddr {
+		addrs = append(addrs, c.AdvertisedKafka(name, addr))
+	}
+	hosts := make(map[string]bool)
+	for _, addr := range addrs {
+		host, _, _ := net.SplitHostPort(addr) // already validated
+		hosts[host] = true
+	}
+	return slices.Sorted(maps.Keys(hosts))
+}
+
+// AllLoopback reports whether the host of every HOST:PORT is a loopback address or localhost. It skips empty strings.
+func AllLoopback(addrs ...string) bool {
+	return !slices.ContainsFunc(addrs, func(addr string) bool {
+		host, _, _ := net.SplitHostPort(addr)
+		return addr != "" && !isLoopback(host)
+	})
 }
 
 func (c *Config) validateOIDC() error {
@@ -48,7 +79,7 @@ func (c *Config) validateOIDC() error {
 
 // NeedsCredentials reports whether the node rejects unauthenticated clients even if the cluster does not enforce ACLs.
 func (c *Config) NeedsCredentials() bool {
-	return !c.TLS.OpenToClients() || !c.TLS.ClientPlaintext && c.onNetwork()
+	return !c.TLS.OpenToClients() || !c.TLS.ClientPlaintext && c.OnNetwork()
 }
 
 // FirstAdmin reads the file named by --bootstrap-admin-file. It returns nil if the flag is not set.

@@ -99,7 +99,7 @@ type Config struct {
 	MetricsPublic bool
 	Insecure      bool
 
-	// InitialSecurity is the security mode of a cluster that this node bootstraps.
+	// InitialSecurity is the security mode of a cluster that this node bootstraps; see also ChosenSecurity.
 	InitialSecurity                            string
 	BootstrapAdminFile, AdminSocket, AuditFile string
 	OIDC                                       auth.OIDC
@@ -160,7 +160,7 @@ func (c *Config) clusterSettings() []setting {
 		{"grpc-addr", addr(&c.GRPCAddr), "127.0.0.1:50051", "listen address for gRPC clients"},
 		{"http-addr", addr(&c.HTTPAddr), "127.0.0.1:8080", "listen address for /metrics, /health, /live, /ready and /debug/pprof/, and for --http-api"},
 		{"http-api", boolean(&c.HTTPAPI), "false", "serve the JSON API at /api/v1/, the console at /ui/ and the schema registry on --http-addr"},
-		{"http-hosts", hosts(&c.HTTPHosts), "", "comma-separated host names, other than localhost, under which the API is reached if it needs neither TLS nor credentials"},
+		{"http-hosts", hosts(&c.HTTPHosts), "", "comma-separated domain names, other than the advertised ones, under which --http-addr is reached if it needs neither TLS nor credentials"},
 		{"http-path-prefix", pathPrefix(&c.HTTPPathPrefix), "", "path below which a reverse proxy publishes the API, the console and the schema registry, such as /streamhouse"},
 		{"raft-addr", addr(&c.RaftAddr), "127.0.0.1:7000", "listen address for Raft and other node-to-node traffic"},
 		{"gossip-addr", addr(&c.GossipAddr), "127.0.0.1:7946", "listen address for gossip (TCP and UDP)"},
@@ -188,7 +188,7 @@ func (c *Config) clusterSettings() []setting {
 		{"metrics-public", boolean(&c.MetricsPublic), "false", "serve /metrics without authentication"},
 		{"insecure", boolean(&c.Insecure), "false", "allow unauthenticated listeners on non-loopback addresses"},
 
-		{"initial-security", choice(&c.InitialSecurity, "off", "observe", "enforce"), "", "security mode of a new cluster (default: enforce if any listener is on a non-loopback address and --insecure is not set, otherwise off)"},
+		{"initial-security", choice(&c.InitialSecurity, "off", "observe", "enforce"), "", "security mode of a new cluster, and of one with the mode off whose node leaves loopback or --insecure (default for a new cluster: enforce if any listener is on a non-loopback address and --insecure is not set, otherwise off)"},
 		{"bootstrap-admin-file", filePath(&c.BootstrapAdminFile), "", "file that contains NAME, NAME:PASSWORD or NAME:TOKEN; creates this administrator if the cluster has none"},
 		{"admin-socket", socketPath(&c.AdminSocket), "", "path of the admin Unix socket, whose clients have all permissions; \"off\" disables it (default: <data-dir>/admin.sock)"},
 		{"oidc-issuer", text(&c.OIDC.Issuer, "url", false), "", "also accept JSON Web Tokens from this OpenID Connect issuer"},
@@ -214,7 +214,7 @@ func (c *Config) tuningSettings() []setting {
 		{"upload-bytes-per-second", size(&c.UploadBytesPerSecond, 0, tib), "0", "limit on the rate at which the shards, merges and mirrors of this node upload together; it must exceed the rate of the writes that the node leads; 0 means no limit"},
 		{"upload-memory", size(&c.UploadMemoryBytes, 0, tib), "320MiB", "memory for the parallel uploads of all shards; each upload beyond a shard's first takes --upload-bytes of it"},
 		{"group-initial-delay", duration(&c.GroupInitialDelay, 0, time.Minute), "500ms", "time for which the first member of an empty classic consumer group waits for more members, so that they cause only one rebalance"},
-		{"group-offsets-retention", duration(&c.GroupOffsetsRetention, time.Second, 10*365*24*time.Hour), "7d", "delete the committed offsets that a consumer group has not used for this long, unless a Kafka commit sets its own retention"},
+		{"group-offsets-retention", duration(&c.GroupOffsetsRetention, time.Second, 10*365*24*time.Hour), "7d", "delete a committed offset that has not been used for this long, once it is below the log start offset"},
 
 		{"checkpoint-bytes", size(&c.CheckpointBytes, kib, tib), "256MiB", "truncate a shard's local log once it exceeds this size"},
 		{"log-retain-bytes", size(&c.LogRetainBytes, 0, tib), "256MiB", "amount of a shard's local log to keep after truncation, for lagging followers and consumers"},
@@ -225,7 +225,7 @@ func (c *Config) tuningSettings() []setting {
 		{"low-memory", boolean(&c.LowMemory), "false", "use defaults for tests and development that fit into 256 MiB: one shard per node, and small caches and uploads"},
 		{"cache-bytes", size(&c.CacheBytes, mib, 1024*tib), "256MiB", "memory for caching blocks read from the object store"},
 		{"tail-bytes", size(&c.TailBytes, 0, 1024*tib), "256MiB", "memory for caching the newest records of all shards"},
-		{"max-inflight-bytes", size(&c.MaxInflightBytes, mib, tib), "64MiB", "memory limit for in-flight requests, and a separate limit of the same size for unread responses; requests beyond it wait or are rejected"},
+		{"max-inflight-bytes", size(&c.MaxInflightBytes, mib, tib), "64MiB", "memory limit for in-flight requests, and separate limits of the same size for their decoded form and for unread responses; requests beyond it wait or are rejected"},
 
 		{"max-record-bytes", size(&c.MaxRecordBytes, kib, 32*mib), "8MiB", "maximum size of a record"},
 		{"max-request-bytes", size(&c.MaxRequestBytes, 64*kib, 48*mib), "16MiB", "maximum size of a request"},

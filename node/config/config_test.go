@@ -16,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/internal/decodecost/costtest"
 	"github.com/streamhouse/streamhouse/internal/doctest"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -405,9 +406,22 @@ func TestNonLoopbackListenerRequiresCredentials(t *testing.T) {
 	}
 	for insecure, mode := range map[string]string{"false": "enforce", "true": "off"} {
 		flags["insecure"] = insecure
-		c, err := loadWith(t, flags, []string{"STREAMHOUSE_TOKEN=of-a-client", "STREAMHOUSE_PROFILE=p", "STREAMHOUSE_PROFILES_FILE=f"}, "")
+		c, err := loadWith(t, flags, []string{
+			"STREAMHOUSE_TOKEN=of-a-client", "STREAMHOUSE_PROFILE=p", "STREAMHOUSE_PROFILES_FILE=f", "STREAMHOUSE_ALLOW_PLAINTEXT=true",
+		}, "")
 		require.NoError(t, err)
 		require.Equal(t, mode, c.InitialSecurity)
 		require.Equal(t, !c.Insecure, c.NeedsCredentials())
+	}
+}
+
+func TestFileOfEmptyElementsIsRejectedUnparsed(t *testing.T) {
+	for count, want := range map[int]string{1 << 18: "too many elements", maxFileBytes: "larger than the limit of 4MiB"} {
+		path := filepath.Join(t.TempDir(), "node.yaml")
+		require.NoError(t, os.WriteFile(path, []byte("join: ["+strings.Repeat("0,", count)+"]"), 0o600))
+		costtest.RequireProportional(t, 2*count, func() {
+			_, err := readFile(path)
+			require.ErrorContains(t, err, want)
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/internal/spelling"
+	"github.com/streamhouse/streamhouse/internal/units"
 )
 
 // Setting describes one setting for help and documentation.
@@ -41,7 +44,7 @@ var plainEnv = map[string]string{"log-format": "LOG_FORMAT", "log-level": "LOG_L
 // otherEnv lists the variables that have the prefix but are not node settings.
 var otherEnv = []string{
 	envPrefix + "ADDR", envPrefix + "CLUSTER_ID", envPrefix + "CONFIG", envPrefix + "TLS_CA", envPrefix + "TLS_CERT", envPrefix + "TLS_KEY",
-	envPrefix + "TOKEN", envPrefix + "TOKEN_FILE", envPrefix + "PROFILE", envPrefix + "PROFILES_FILE",
+	envPrefix + "TOKEN", envPrefix + "TOKEN_FILE", envPrefix + "PROFILE", envPrefix + "PROFILES_FILE", envPrefix + "ALLOW_PLAINTEXT",
 	envPrefix + "DEV_HOST", envPrefix + "DEV_DATA_DIR",
 }
 
@@ -268,6 +271,9 @@ type fileValue struct {
 	line int
 }
 
+// maxFileBytes limits the configuration file.
+const maxFileBytes = 4 << 20
+
 // readFile reads a YAML file that contains one mapping from setting names to scalars or lists of scalars.
 func readFile(path string) (map[string]fileValue, error) {
 	if path == "" {
@@ -278,9 +284,19 @@ func readFile(path string) (map[string]fileValue, error) {
 		return nil, fmt.Errorf("--config: %w", err)
 	}
 	defer func() { _ = f.Close() }()
+	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if err != nil {
+		return nil, fileError(path, err)
+	}
+	if len(text) > maxFileBytes {
+		return nil, &Error{Setting: path, Problem: "is larger than the limit of " + units.FormatSize(maxFileBytes)}
+	}
+	if err := decodecost.Check("the file", len(text), decodecost.YAML(text)); err != nil {
+		return nil, &Error{Setting: path, Problem: err.Error()}
+	}
 
 	var doc yaml.Node
-	dec := yaml.NewDecoder(f)
+	dec := yaml.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil
 	} else if err != nil {

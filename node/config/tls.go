@@ -2,9 +2,6 @@ package config
 
 import (
 	"cmp"
-	"maps"
-	"net"
-	"slices"
 
 	"github.com/streamhouse/streamhouse/internal/certs"
 )
@@ -61,14 +58,5 @@ func (c *Config) AdvertisedClient(listenAddr string) string {
 
 // Certs returns the configuration of this node's certificates.
 func (c *Config) Certs() certs.Config {
-	addrs := []string{c.AdvertisedClient(c.GRPCAddr), c.Advertised(c.HTTPAddr)}
-	for name, addr := range c.KafkaAddr {
-		addrs = append(addrs, c.AdvertisedKafka(name, addr))
-	}
-	hosts := make(map[string]bool)
-	for _, addr := range addrs {
-		host, _, _ := net.SplitHostPort(addr) // already validated
-		hosts[host] = true
-	}
-	return certs.Config{Settings: c.TLS, Hosts: slices.Sorted(maps.Keys(hosts))}
+	return certs.Config{Settings: c.TLS, Hosts: c.AdvertisedHosts()}
 }

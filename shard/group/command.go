@@ -34,7 +34,8 @@ type Command struct {
 	// DiscardPending may be set together with Delete or DeleteOffsets. It extends the deletion to the offsets of
 	// undecided transactions, which would otherwise restore what was deleted when they commit.
 	DiscardPending bool
-	// Save may be set together with Commit or DiscardPending, and is always set with Undo.
+	// Save may be set together with Commit or DiscardPending, and is always set with Undo. From
+	// fsm.FeatureLevelSafeDefaults, it may also be set in any Delete or Expire.
 	Save *Save
 	// Conversion may be set together with a Heartbeat that joins a classic group.
 	Conversion *Conversion

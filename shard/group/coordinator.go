@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
@@ -44,8 +45,10 @@ type Coordinator struct {
 	sessions *sessions
 	classic  *classic.Coordinator
 	shares   sharemembers.Table
-	// retention is how long a group without members is kept. Zero keeps it forever.
+	// retention is how long an unused offset is kept at least; see expiry.go. Zero keeps it forever.
 	retention time.Duration
+	// idleCheckedMs is when expireGroups last examined the idle groups too. Only that method uses it.
+	idleCheckedMs int64
 	// undoWindow is how long replaced offsets are saved. Zero saves none.
 	undoWindow time.Duration
 	adminRuns  adminRuns
@@ -111,7 +114,7 @@ func (c *Coordinator) runSessions(ctx context.Context) {
 		_ = removals.Wait() // the goroutines return no errors
 		c.classic.Tick(ctx)
 		if time.Since(lastExpiry) >= min(c.retention/4, maxExpiryInterval) {
-			c.expireGroups(ctx, time.Now())
+			c.expireGroups(ctx, clustertime.Now())
 			lastExpiry = time.Now()
 		}
 	}
@@ -370,15 +373,16 @@ func (c *Coordinator) Groups(ctx context.Context, names []string) (groups []Name
 		}
 		for _, name := range names {
 			if g := r.groups[name]; g != nil {
-				groups = append(groups, NamedState{name, g.state(), r.latestChange(name, time.Now().UnixMilli())})
+				groups = append(groups, NamedState{name, g.state(), r.latestChange(name, clustertime.Now().UnixMilli())})
 			}
 		}
 	})
 	return groups, err
 }
 
-// Progress returns the position of every group in each partition that has a committed offset or an owner. It returns
-// nil unless this replica is the leader.
+// Progress returns the position of every group in each partition that has a committed offset or an owner. It omits the
+// offsets that have been unused for the retention period, so that an abandoned group does not report lag forever. It
+// returns nil unless this replica is the leader.
 func (c *Coordinator) Progress() []Progress {
 	if c.log.Ready() != nil {
 		return nil
@@ -388,7 +392,15 @@ func (c *Coordinator) Progress() []Progress {
 
 // AppliedProgress returns the positions in this replica's applied state. Unlike Progress, it also works on a follower.
 func (c *Coordinator) AppliedProgress() (all []Progress) {
-	c.log.Read(func(r *Registry) { all = r.progress() })
+	view, nowMs := c.view(), clustertime.Now().UnixMilli()
+	c.log.Read(func(r *Registry) {
+		all = r.progress(func(g *groupEntry) map[uint64]bool {
+			if c.retention <= 0 || g.mirror.IsCopy() {
+				return nil
+			}
+			return g.agedOffsets(view, nowMs, c.retention)
+		})
+	})
 	return all
 }
 

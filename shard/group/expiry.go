@@ -2,14 +2,20 @@ package group
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
-// Committed offsets expire by one of two rules.
+// A committed offset expires when it is old enough and no longer valid, which means that it is below the log start
+// offset. A group that pauses for a long time thus keeps its place for as long as the topic keeps the records. Only a
+// commit's own retention time and a crowded shard (eviction.go) delete a valid offset. One of two rules decides when an
+// offset is old enough.
 //
 // Under the group rule, all offsets expire together once the group has had neither members nor commits for the
 // retention period. This rule applies to every offset of a group that gRPC clients use, and to offsets that were stored
@@ -26,6 +32,9 @@ import (
 const (
 	// maxExpiryInterval is the longest time between two checks for expired offsets.
 	maxExpiryInterval = 2 * time.Second
+	// idleCheckInterval is that time for a group that was already idle for the retention period at the last such check.
+	// These groups can be many, and can stay for years.
+	idleCheckInterval = time.Hour
 	// emptyGroupRetention is how long a Kafka group without members and offsets is kept. It is Kafka's default cleanup
 	// interval.
 	emptyGroupRetention = 10 * time.Minute
@@ -86,7 +95,7 @@ func (g *groupEntry) generation() int32 {
 	return g.classic.Generation
 }
 
-func (r *Registry) expire(name string, e *Expire) {
+func (r *Registry) expire(name string, e *Expire, save *Save) {
 	g := r.groups[name]
 	if g == nil || g.membership.epoch != e.Epoch || g.generation() != e.Generation || e.UnchangedSinceMs != 0 && g.changedMs > e.UnchangedSinceMs {
 		return
@@ -97,28 +106,30 @@ func (r *Registry) expire(name string, e *Expire) {
 			ids = append(ids, id)
 		}
 	}
+	if len(ids) > 0 {
+		r.saveExisting(name, ActionDeleteOffsets, ids, save)
+	}
 	r.deleteOffsets(name, ids)
 }
 
-// expiryCommand returns the command that deletes a group's expired offsets, or the group itself. ok is false if nothing
-// has expired. The caller must set the command's Group.
-func (g *groupEntry) expiryCommand(view *fsm.View, nowMs int64, retention time.Duration) (cmd Command, ok bool) {
+// byGroupRule reports whether an offset of the group expires under the group rule.
+func (g *groupEntry) byGroupRule(o committedOffset) bool { return !g.kafkaExpiry || !o.kafka }
+
+// idleSince reports whether the group has had neither members nor commits since a time.
+func (g *groupEntry) idleSince(timeMs int64) bool { return g.empty() && g.changedMs <= timeMs }
+
+// agedOffsets returns the partitions whose offsets are old enough to expire.
+func (g *groupEntry) agedOffsets(view *fsm.View, nowMs int64, retention time.Duration) (aged map[uint64]bool) {
 	beforeMs := nowMs - retention.Milliseconds()
-	idle := g.empty() && g.changedMs <= beforeMs
-	if len(g.offsets) == 0 {
-		unused := g.empty() && g.changedMs <= nowMs-min(retention, emptyGroupRetention).Milliseconds()
-		return Command{Delete: &Delete{UnchangedSinceMs: g.changedMs}}, unused
-	}
+	idle := g.idleSince(beforeMs)
 	if !idle && !g.kafkaExpiry {
-		return cmd, false
+		return nil
 	}
-	e := &Expire{Epoch: g.membership.epoch, Generation: g.generation()}
 	var subscribes func(topic string) bool
 	for id, o := range g.offsets {
-		byGroupRule := !g.kafkaExpiry || !o.kafka
 		var due bool
 		switch {
-		case byGroupRule:
+		case g.byGroupRule(o):
 			due = idle && o.expiresMs <= nowMs
 		case o.expiresMs != 0:
 			due = o.expiresMs <= nowMs
@@ -135,45 +146,95 @@ func (g *groupEntry) expiryCommand(view *fsm.View, nowMs int64, retention time.D
 		if !due {
 			continue
 		}
-		e.PartitionIDs, e.CommittedUntilMs = append(e.PartitionIDs, id), max(e.CommittedUntilMs, o.timeMs)
-		if byGroupRule {
-			e.UnchangedSinceMs = beforeMs
+		if aged == nil {
+			aged = make(map[uint64]bool)
+		}
+		aged[id] = true
+	}
+	return aged
+}
+
+// spareValid removes the offsets from aged at which the group could still continue. Under the group rule, one such
+// offset keeps all others.
+func (g *groupEntry) spareValid(view *fsm.View, aged map[uint64]bool) {
+	spareGroup := false
+	for id := range aged {
+		// This node may not have heard of the partition yet. The offsets of a deleted one are dropped in any case.
+		o := g.offsets[id]
+		if p, known := view.Partition(id); o.expiresMs == 0 && (!known || p.ReadOffset(o.offset) >= p.LogStart) {
+			delete(aged, id)
+			spareGroup = spareGroup || g.byGroupRule(o)
 		}
 	}
-	if idle && len(e.PartitionIDs) == len(g.offsets) { // below fsm.FeatureLevelKafkaRules, offsets always expire together
+	if spareGroup {
+		maps.DeleteFunc(aged, func(id uint64, _ bool) bool { return g.byGroupRule(g.offsets[id]) })
+	}
+}
+
+// expiryCommand returns the command that deletes a group's expired offsets, or the group itself. With ageOnly, valid
+// offsets expire too. ok is false if nothing has expired. The caller must set the command's Group.
+func (g *groupEntry) expiryCommand(view *fsm.View, nowMs int64, retention time.Duration, ageOnly bool) (cmd Command, ok bool) {
+	if len(g.offsets) == 0 {
+		unused := g.idleSince(nowMs - min(retention, emptyGroupRetention).Milliseconds())
+		return Command{Delete: &Delete{UnchangedSinceMs: g.changedMs}}, unused
+	}
+	expired := g.agedOffsets(view, nowMs, retention)
+	if !ageOnly {
+		g.spareValid(view, expired)
+	}
+	beforeMs := nowMs - retention.Milliseconds()
+	if g.idleSince(beforeMs) && len(expired) == len(g.offsets) { // below fsm.FeatureLevelKafkaRules, offsets always expire together
 		return Command{Delete: &Delete{UnchangedSinceMs: beforeMs}}, true
+	}
+	e := &Expire{Epoch: g.membership.epoch, Generation: g.generation()}
+	for id := range expired {
+		o := g.offsets[id]
+		e.PartitionIDs, e.CommittedUntilMs = append(e.PartitionIDs, id), max(e.CommittedUntilMs, o.timeMs)
+		if g.byGroupRule(o) {
+			e.UnchangedSinceMs = beforeMs
+		}
 	}
 	return Command{Expire: e}, len(e.PartitionIDs) > 0
 }
 
-// expireGroups deletes expired offsets and groups.
-func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
-	if c.retention <= 0 || c.checkFeatureLevel() != nil || c.log.Ready() != nil {
-		return
-	}
-	var names []string
+// expirable returns the groups whose offsets may be deleted now, among those that selects accepts.
+func (c *Coordinator) expirable(selects func(*groupEntry) bool) (names []string) {
 	c.log.Read(func(r *Registry) {
 		for name, g := range r.groups {
-			if (g.kafkaExpiry || g.empty()) && len(r.pending[name]) == 0 && r.Slots.Check(name) == nil {
+			if (g.kafkaExpiry || g.empty()) && selects(g) && len(r.pending[name]) == 0 && r.Slots.Check(name) == nil {
 				names = append(names, name)
 			}
 		}
 	})
 	rebalancing := c.classic.Rebalancing() // skip these groups, because the subscriptions of their new members are not stored yet
+	return slices.DeleteFunc(names, func(name string) bool { _, skip := rebalancing[name]; return skip })
+}
+
+// expireGroups deletes expired offsets and groups. It waits while the time is in doubt, because a clock that is ahead
+// makes all of them look expired.
+func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
+	if c.retention <= 0 || !clustertime.Trusted() || c.checkFeatureLevel() != nil || c.log.Ready() != nil {
+		return
+	}
+	nowMs := now.UnixMilli()
+	checksIdle := nowMs < c.idleCheckedMs || nowMs-c.idleCheckedMs >= min(c.retention, idleCheckInterval).Milliseconds()
+	names := c.expirable(func(g *groupEntry) bool {
+		return checksIdle || len(g.offsets) == 0 || g.mirror.IsCopy() || !g.idleSince(c.idleCheckedMs-c.retention.Milliseconds())
+	})
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	var deletions errgroup.Group
 	deletions.SetLimit(maxConcurrentRemovals)
 	for _, name := range names {
-		if _, skip := rebalancing[name]; skip || ctx.Err() != nil {
-			continue
+		if ctx.Err() != nil {
+			break
 		}
 		var cmd Command
 		var due, isCopy bool
 		c.log.Read(func(r *Registry) { // one group at a time, because Read blocks Apply
 			if g := r.groups[name]; g != nil {
-				cmd, due = g.expiryCommand(c.view(), now.UnixMilli(), c.retention)
 				isCopy = g.mirror.IsCopy() && len(g.offsets) > 0
+				cmd, due = g.expiryCommand(c.view(), nowMs, c.retention, isCopy)
 			}
 		})
 		if !due {
@@ -187,11 +248,18 @@ func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
 			} else {
 				_, err = c.propose(ctx, cmd)
 			}
-			if err != nil && ctx.Err() == nil && !isMoved(err) {
-				c.logger.Warn("failed to delete the expired offsets of a group; retrying", "group", name, "error", err)
-			}
-			return nil
+			c.logExpiryFailure(ctx, name, err)
+			return err
 		})
 	}
-	_ = deletions.Wait() // the goroutines return no errors
+	if err := deletions.Wait(); err == nil && checksIdle && ctx.Err() == nil {
+		c.idleCheckedMs = nowMs
+	}
+	c.evictGroups(ctx, nowMs)
+}
+
+func (c *Coordinator) logExpiryFailure(ctx context.Context, name string, err error) {
+	if err != nil && ctx.Err() == nil && !isMoved(err) {
+		c.logger.Warn("failed to delete the expired offsets of a group; retrying", "group", name, "error", err)
+	}
 }

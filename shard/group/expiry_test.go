@@ -1,19 +1,22 @@
 package group
 
 import (
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
 func TestEmptyGroupOffsetsExpireSeparately(t *testing.T) {
 	f := newKafkaFixture(t, fsm.FeatureLevel)
-	ids := f.createTopic("t", 4)
+	ids := f.createTrimmedTopic("t", 4)
 	require.NoError(t, f.commitAs("", -1,
 		Offset{PartitionID: ids[0], ExpiresMs: f.now.Add(time.Hour).UnixMilli()},
 		Offset{PartitionID: ids[1]},
@@ -28,7 +31,7 @@ func TestEmptyGroupOffsetsExpireSeparately(t *testing.T) {
 
 func TestOffsetsOfUnsubscribedTopicsExpire(t *testing.T) {
 	f := newKafkaFixture(t, fsm.FeatureLevel)
-	used, dropped := f.createTopic("used", 1), f.createTopic("dropped", 1)
+	used, dropped := f.createTrimmedTopic("used", 1), f.createTrimmedTopic("dropped", 1)
 	a := f.send(ConsumerHeartbeat{MemberID: "m", Pattern: new("u.*")})
 	require.NoError(t, f.commitAs("m", a.Epoch, Offset{PartitionID: used[0]}, Offset{PartitionID: dropped[0]}))
 	require.Len(t, f.expireAfter(testRetention-time.Second), 2)
@@ -51,7 +54,7 @@ func TestExpiryInClassicGroups(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newKafkaFixture(t, fsm.FeatureLevel)
-			used, dropped := f.createTopic("used", 1), f.createTopic("dropped", 1)
+			used, dropped := f.createTrimmedTopic("used", 1), f.createTrimmedTopic("dropped", 1)
 			require.NoError(t, f.commitAs("", -1, Offset{PartitionID: used[0]}, Offset{PartitionID: dropped[0]}))
 			require.NoError(t, classicStore{f.Coordinator}.SaveClassic(t.Context(), "g", &classic.State{
 				Generation: 1, ProtocolType: tc.protocolType, Protocol: "p",
@@ -66,7 +69,7 @@ func TestExpiryInClassicGroups(t *testing.T) {
 
 func TestLegacyOffsetsExpireWithGroup(t *testing.T) {
 	f := newKafkaFixture(t, fsm.FeatureLevelKafkaRules-1)
-	old, recent := f.createTopic("old", 1), f.createTopic("recent", 1)
+	old, recent := f.createTrimmedTopic("old", 1), f.createTrimmedTopic("recent", 1)
 	require.NoError(t, f.commitAs("", -1, Offset{PartitionID: old[0]}))
 	f.setLevel(fsm.FeatureLevelKafkaRules)
 	a := f.send(ConsumerHeartbeat{MemberID: "m", Names: []string{"other"}})
@@ -80,7 +83,7 @@ func TestLegacyOffsetsExpireWithGroup(t *testing.T) {
 // A Kafka tool may set the offsets of a group whose members are gRPC clients.
 func TestOffsetsOfGRPCGroupsExpireTogether(t *testing.T) {
 	f := newKafkaFixture(t, fsm.FeatureLevel)
-	ids := f.createTopic("reset", 2)
+	ids := f.createTrimmedTopic("reset", 2)
 	require.NoError(t, f.commitAs("", -1, Offset{PartitionID: ids[0]}))
 	h := Heartbeat{Spec: Spec{MemberID: "m", Topics: []string{"other"}, SessionTimeoutMs: 1000, RebalanceTimeoutMs: 1000}, Sequence: 1}
 	must(t)(f.RunGroup(t.Context(), Command{Group: "g", Heartbeat: &h}))
@@ -98,10 +101,10 @@ func TestConcurrentChangeCancelsExpiry(t *testing.T) {
 		"join":   func(f *kafkaFixture, _ Offset) { f.send(ConsumerHeartbeat{MemberID: "m", Names: []string{"t"}}) },
 	} {
 		f := newKafkaFixture(t, fsm.FeatureLevel)
-		o := Offset{PartitionID: f.createTopic("t", 1)[0], ExpiresMs: f.now.UnixMilli() + 500}
+		o := Offset{PartitionID: f.createTrimmedTopic("t", 1)[0], ExpiresMs: f.now.UnixMilli() + 500}
 		require.NoError(t, f.commitAs("", -1, o))
 		f.now = f.now.Add(time.Second)
-		cmd, due := f.registry.groups["g"].expiryCommand(f.meta.View(), f.now.UnixMilli(), testRetention)
+		cmd, due := f.registry.groups["g"].expiryCommand(f.meta.View(), f.now.UnixMilli(), testRetention, false)
 		require.True(t, due)
 		change(f, o)
 		cmd.Group = "g"
@@ -121,4 +124,119 @@ func TestEmptyKafkaGroupRetention(t *testing.T) {
 	require.False(t, f.registry.Has("g"))
 	_, err := f.tryHeartbeat(ConsumerHeartbeat{MemberID: "m", Epoch: 1})
 	require.ErrorIs(t, err, ErrUnknownMember)
+}
+
+func TestValidOffsetsOutlastTheRetention(t *testing.T) {
+	f := newKafkaFixture(t, fsm.FeatureLevel)
+	ids := f.createTopic("t", 3)
+	require.NoError(t, f.commitAs("", -1,
+		Offset{PartitionID: ids[0], Offset: 5}, Offset{PartitionID: ids[1], Offset: 5},
+		Offset{PartitionID: ids[2], Offset: 5, ExpiresMs: f.now.Add(time.Hour).UnixMilli()}))
+	require.Equal(t, ids[:2], f.expireAfter(100*testRetention), "only the commit's own retention time applies")
+	f.trim(ids[0], 5)
+	f.trim(ids[1], 6)
+	require.Equal(t, ids[:1], f.expireAfter(time.Second), "an offset at the log start offset is valid")
+}
+
+func TestOneValidOffsetKeepsAllOffsetsOfAGRPCGroup(t *testing.T) {
+	for _, level := range []uint32{fsm.FeatureLevelKafkaRules - 1, fsm.FeatureLevel} {
+		f := newKafkaFixture(t, level)
+		ids := f.createTopic("t", 2)
+		require.NoError(t, f.CommitOffsets(t.Context(), "g", Committer{}, []Offset{{PartitionID: ids[0]}, {PartitionID: ids[1]}}))
+		f.trim(ids[0], 1)
+		require.Equal(t, ids, f.expireAfter(100*testRetention))
+		f.trim(ids[1], 1)
+		require.Empty(t, f.expireAfter(time.Second))
+	}
+}
+
+func TestIdleGroupsAreCheckedHourly(t *testing.T) {
+	f := newKafkaFixture(t, fsm.FeatureLevel)
+	id := f.createTopic("t", 1)[0]
+	require.NoError(t, f.commitAs("", -1, Offset{PartitionID: id}))
+	f.expireAfter(testRetention)
+	f.trim(id, 1)
+	f.expireGroups(t.Context(), f.now.Add(idleCheckInterval-time.Second))
+	require.True(t, f.registry.Has("g"))
+	f.expireGroups(t.Context(), f.now.Add(idleCheckInterval))
+	require.False(t, f.registry.Has("g"))
+}
+
+func TestUnusedOffsetsLeaveTheMetrics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newKafkaFixture(t, fsm.FeatureLevel)
+		f.now = time.Now()
+		o := Offset{PartitionID: f.createTopic("t", 1)[0]}
+		require.NoError(t, f.commitAs("", -1, o))
+		require.Len(t, f.Progress(), 1)
+		f.now = <-time.After(testRetention)
+		require.Empty(t, f.Progress())
+		require.NoError(t, f.commitAs("", -1, o))
+		require.Len(t, f.Progress(), 1)
+	})
+}
+
+func TestCrowdedShardEvictsItsOldestUnusedOffsets(t *testing.T) {
+	for name, fill := range map[string]func(*kafkaFixture){
+		"groups": func(f *kafkaFixture) {
+			for i := range maxGroups/2 - 1 {
+				f.registry.store(f.now.UnixMilli(), &Commit{Group: fmt.Sprint(i), Offsets: []Offset{{PartitionID: 1}}}, nil)
+			}
+		},
+		"offsets": func(f *kafkaFixture) {
+			offsets := make([]Offset, maxOffsets/2-1)
+			for i := range offsets {
+				offsets[i].PartitionID = uint64(i + 1)
+			}
+			f.registry.store(f.now.UnixMilli(), &Commit{Group: "wide", Offsets: offsets}, nil)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f, log := newKafkaFixture(t, fsm.FeatureLevel), new(events.Log)
+				f.now = time.Now()
+				f.SetUndoWindow(time.Hour)
+				f.RecordEvents(log)
+				offsets := []Offset{{PartitionID: f.createTopic("t", 1)[0], Offset: 7}}
+				for _, group := range []string{"oldest", "older"} {
+					require.NoError(t, f.CommitOffsets(t.Context(), group, Committer{}, offsets))
+					f.now = <-time.After(time.Minute)
+				}
+				fill(f)
+				f.expireGroups(t.Context(), f.now)
+				require.True(t, f.registry.Has("oldest"), "it has been used within the retention period")
+
+				f.now = <-time.After(2 * testRetention)
+				f.expireGroups(t.Context(), f.now)
+				require.False(t, f.registry.Has("oldest"))
+				require.True(t, f.registry.Has("older"), "the shard is only half full again")
+				recorded := log.Events()
+				require.Len(t, recorded, 1)
+				require.Contains(t, recorded[0].Message, "Group oldest lost")
+
+				plan, err := f.PlanUndo("oldest", 0)
+				require.NoError(t, err)
+				_, err = f.Undo(t.Context(), "oldest", 0, plan.Revision())
+				require.NoError(t, err)
+				require.Equal(t, offsets, f.registry.Offsets("oldest", nil))
+			})
+		})
+	}
+}
+
+func TestEvictionOfSingleOffsetsCanBeUndoneFromItsFeatureLevel(t *testing.T) {
+	for level, saved := range map[uint32]bool{fsm.FeatureLevelSafeDefaults - 1: false, fsm.FeatureLevelSafeDefaults: true} {
+		f := newKafkaFixture(t, level)
+		ids := f.createTopic("t", 2)
+		for _, id := range ids {
+			require.NoError(t, f.commitAs("", -1, Offset{PartitionID: id}))
+			f.now = f.now.Add(testRetention / 2)
+		}
+		f.SetUndoWindow(time.Hour)
+		cmd, _ := f.registry.groups["g"].expiryCommand(f.meta.View(), f.now.UnixMilli(), testRetention, true)
+		cmd.Group = "g"
+		require.NoError(t, f.evict(t.Context(), cmd))
+		require.Equal(t, ids[1:], partitionIDs(f.registry.Offsets("g", nil)))
+		require.Equal(t, saved, f.registry.SavedBytes() > 0)
+	}
 }

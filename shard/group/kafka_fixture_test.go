@@ -60,6 +60,23 @@ func (f *kafkaFixture) createTopic(name string, partitions uint32) []uint64 {
 	return topic.PartitionIDs
 }
 
+// createTrimmedTopic creates a topic in which the offsets below 10 are invalid, so that they can expire.
+func (f *kafkaFixture) createTrimmedTopic(name string, partitions uint32) []uint64 {
+	ids := f.createTopic(name, partitions)
+	for _, id := range ids {
+		f.trim(id, 10)
+	}
+	return ids
+}
+
+// trim uploads the records of an empty partition up to an offset, and deletes them.
+func (f *kafkaFixture) trim(id uint64, offset int64) {
+	f.applyMetadata(fsm.NewCommand(&metav1.CommitSegments{Object: fmt.Sprint(id, ".seg"), ObjectBytes: 1000, Segments: []*metav1.SegmentEntry{
+		{PartitionId: id, EndOffset: offset, SizeBytes: 500, IndexPosition: 500, IndexBytes: 10},
+	}}))
+	f.applyMetadata(fsm.NewCommand(&metav1.TrimPartition{PartitionId: id, LogStartOffset: offset}))
+}
+
 func (f *kafkaFixture) deleteTopic(name string) {
 	topic, _ := f.meta.View().Topic(name)
 	f.applyMetadata(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{Name: name, Uuid: topic.UUID[:], TimeMs: 1}}})

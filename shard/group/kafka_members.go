@@ -210,6 +210,9 @@ func matchTopics(view *fsm.View, text string) (matches []string, err error) {
 	}
 	re.Longest()
 	for t := range view.Topics() {
+		if fsm.IsLetterTopic(t.Name) { // A pattern such as .*orders must not start to match when a queue's job fails.
+			continue
+		}
 		if loc := re.FindStringIndex(t.Name); loc != nil && loc[0] == 0 && loc[1] == len(t.Name) {
 			matches = append(matches, t.Name)
 		}

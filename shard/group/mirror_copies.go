@@ -22,18 +22,31 @@ type Mirrored struct {
 
 // Mirror returns the mirror that copies the group until its takeover, or nil if clients may use the group. A finished
 // mirror is responsible only for the copies that it has made, so that new groups do not depend on the old cluster. A
-// copy never passes to a mirror of another cluster, which could not tell whether its members have stopped.
+// copy never passes to a mirror of another cluster, which could not tell whether its members have stopped. A mirror
+// that selects groups by topic is responsible for a group from its first copy.
 func (g *Mirrored) Mirror(view *fsm.View) *fsm.Mirror {
 	if g.InUse {
 		return nil
 	}
 	m, ok := view.GroupMirror(g.Name)
 	own := mirrorWithID(view, g.MirrorID)
-	if ok && (m.Finished || g.IsCopy() && own != nil && own.SourceClusterID != m.SourceClusterID) {
+	if !ok || m.Finished || g.IsCopy() && own != nil && own.SourceClusterID != m.SourceClusterID {
 		m = own
 	}
-	if m == nil || m.GroupsReleased || !m.Groups.Match(g.Name) || g.TakenOver && g.MirrorID == m.ID {
+	if m == nil || m.GroupsReleased || !view.MaySelectGroup(m, g.Name) || g.TakenOver && g.MirrorID == m.ID {
 		return nil
+	}
+	return m
+}
+
+// MirrorFor is like Mirror, for a group that m has selected at its source. It also returns m if m may make its first
+// copy of the group.
+func (g *Mirrored) MirrorFor(view *fsm.View, m *fsm.Mirror) *fsm.Mirror {
+	owner, own := g.Mirror(view), mirrorWithID(view, g.MirrorID)
+	taken := g.InUse || owner != nil && !owner.Finished || g.TakenOver && g.MirrorID == m.ID ||
+		g.IsCopy() && own != nil && own.SourceClusterID != m.SourceClusterID
+	if taken || !view.SelectsGroupsByTopic(m) || m.Finished || m.GroupsReleased || m.Groups.Excludes(g.Name) {
+		return owner
 	}
 	return m
 }
@@ -89,8 +102,9 @@ func (c *Coordinator) storeCopy(ctx context.Context, name string, next *Copy) er
 		return err
 	}
 	expected := func() bool {
-		m := g.Mirror(c.view())
-		return m != nil && m.ID == next.MirrorID && !m.Paused
+		view := c.view()
+		m := mirrorWithID(view, next.MirrorID)
+		return m != nil && g.MirrorFor(view, m) == m && !m.Paused
 	}
 	// A consumer would not get the offset of a partition that this node does not know.
 	unknown := func(o Offset) bool { _, ok := c.view().Partition(o.PartitionID); return !ok }

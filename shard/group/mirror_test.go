@@ -238,6 +238,7 @@ func TestCoordinatorWithAStaleViewDoesNotReleaseACopy(t *testing.T) {
 func TestCopyExpiresOnlyAFullRetentionAfterItsRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newMirrorFixture(t)
+		f.trim(f.id, 10)
 		require.Len(t, f.expireAfter(2*testRetention), 1)
 		require.True(t, f.registry.MirrorState("g").IsCopy())
 		f.releaseGroups()

@@ -1,6 +1,9 @@
 package group
 
-import "github.com/streamhouse/streamhouse/fsm"
+import (
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
+)
 
 // Progress is the position of a group in one partition.
 type Progress struct {
@@ -11,9 +14,10 @@ type Progress struct {
 }
 
 // Lag returns how many records of a partition a group has yet to read. It counts up to the high watermark, starting at
-// the committed offset or the log start offset, whichever is higher. Pass -1 as committed if there is no commit.
-func Lag(committed, logStart, highWatermark int64) int64 {
-	return max(highWatermark-max(committed, logStart), 0)
+// the committed offset or the log start offset, whichever is higher, and omits the offset gaps. Pass -1 as committed if
+// there is no commit.
+func Lag(committed, logStart, highWatermark int64, gaps offsetset.Set) int64 {
+	return gaps.CountMissing(max(committed, logStart), highWatermark)
 }
 
 // HadMembers reports whether the group has or has had members. Members consume whole topics, whereas non-members commit

@@ -17,6 +17,6 @@ func TestLag(t *testing.T) {
 		{12, 0, 9, 0},
 		{4, 9, 9, 0}, // a stale high watermark and an empty log
 	} {
-		require.Equal(t, c.want, Lag(c.committed, c.logStart, c.highWatermark), "%+v", c)
+		require.Equal(t, c.want, Lag(c.committed, c.logStart, c.highWatermark, nil), "%+v", c)
 	}
 }

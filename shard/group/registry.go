@@ -153,7 +153,7 @@ func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
 	case c.Classic != nil:
 		return r.setClassic(timeMs, c)
 	case c.Expire != nil:
-		r.expire(c.Group, c.Expire)
+		r.expire(c.Group, c.Expire, c.Save)
 		return Result{}, nil
 	case c.Undo != nil:
 		return Result{}, r.undo(timeMs, c.Group, c.Undo, c.Save)
@@ -169,6 +169,9 @@ func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
 	case c.DiscardPending:
 		return Result{}, r.deleteWithPending(c.Group, c.Save)
 	default:
+		if g := r.groups[c.Group]; g != nil && g.empty() && g.changedMs <= c.Delete.UnchangedSinceMs {
+			r.saveExisting(c.Group, ActionDeleteGroup, nil, c.Save)
+		}
 		return Result{}, r.delete(c.Group, c.Delete.UnchangedSinceMs)
 	}
 }
@@ -436,12 +439,14 @@ func (r *Registry) Offsets(name string, ids []uint64) []Offset {
 	return out
 }
 
-// progress returns the positions of all groups, in no particular order.
-func (r *Registry) progress() []Progress {
+// progress returns the positions of all groups, in no particular order. It omits the offsets that unused returns for a
+// group, by partition id.
+func (r *Registry) progress(unused func(*groupEntry) map[uint64]bool) []Progress {
 	all := make([]Progress, 0, r.offsets)
 	for name, g := range r.groups {
+		omitted := unused(g)
 		for id, o := range g.offsets {
-			if o.offset >= 0 { // a negative offset is not a position
+			if o.offset >= 0 && !omitted[id] { // a negative offset is not a position
 				all = append(all, Progress{Group: name, PartitionID: id, Committed: o.offset})
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
@@ -40,7 +41,7 @@ func (c *Coordinator) newSave() *Save {
 	if !c.savesOffsets() {
 		return nil
 	}
-	nowMs := time.Now().UnixMilli()
+	nowMs := clustertime.Now().UnixMilli()
 	return &Save{TimeMs: nowMs, ExpiresMs: nowMs + c.undoWindow.Milliseconds()}
 }
 

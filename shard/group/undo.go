@@ -5,9 +5,9 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -61,7 +61,7 @@ func (c *Coordinator) PlanUndo(name string, changeID uint32) (plan UndoPlan, err
 	if err != nil {
 		return plan, err
 	}
-	err = c.readGroup(name, func(r *Registry) { plan = r.planUndo(c.view(), name, changeID, time.Now().UnixMilli()) })
+	err = c.readGroup(name, func(r *Registry) { plan = r.planUndo(c.view(), name, changeID, clustertime.Now().UnixMilli()) })
 	plan.Members = max(plan.Members, len(live.Members))
 	switch {
 	case err != nil || len(plan.Moves) > 0:
@@ -134,7 +134,7 @@ func (c *Coordinator) Undo(ctx context.Context, name string, changeID uint32, re
 		return plan, err
 	}
 	// Saved offsets prove the feature level, but this node's window may be shorter than that of the node that saved them.
-	nowMs := time.Now().UnixMilli()
+	nowMs := clustertime.Now().UnixMilli()
 	_, err = c.propose(ctx, Command{Group: name, Undo: undo, Save: &Save{TimeMs: nowMs, ExpiresMs: nowMs + c.undoWindow.Milliseconds()}})
 	return plan, err
 }

@@ -1,9 +1,8 @@
 package history
 
 import (
-	"time"
-
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // purgeBudget limits the segments that are in memory only because their objects await a purge. Hundreds of partitions
@@ -23,7 +22,7 @@ type purgeBudget struct {
 
 func (k *Keeper) newPurgeBudget(view *fsm.View) *purgeBudget {
 	b := &purgeBudget{
-		view: view, limit: k.cfg.MaxInFlight, cutoffMs: time.Now().Add(-k.cfg.Policy.PurgeWithin).UnixMilli(),
+		view: view, limit: k.cfg.MaxInFlight, cutoffMs: clustertime.Now().Add(-k.cfg.Policy.PurgeWithin).UnixMilli(),
 		byDeletion: view.UnsealedForPurges(),
 	}
 	for _, segments := range b.byDeletion {

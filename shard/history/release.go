@@ -8,6 +8,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/page"
 )
 
@@ -67,7 +68,7 @@ func (k *Keeper) release(ctx context.Context, view *fsm.View) error {
 // is new to the Keeper has happened since it last looked. That holds only if the Keeper also watches the trash, because
 // the references of a deleted topic join the release queues at the end of its undelete window.
 func (k *Keeper) observeDeletions(view *fsm.View) {
-	nowMs, current := time.Now().UnixMilli(), make(map[int64]deletion)
+	nowMs, current := clustertime.Now().UnixMilli(), make(map[int64]deletion)
 	observe := func(storedMs, segments int64) {
 		timeMs := cmp.Or(k.deletions[storedMs].timeMs, min(max(storedMs, k.observedMs), nowMs))
 		current[storedMs] = deletion{timeMs, current[storedMs].segments + segments}
@@ -85,7 +86,7 @@ func (k *Keeper) observeDeletions(view *fsm.View) {
 
 // dueReleases returns the first reference of each release queue that is due, most urgent first.
 func (k *Keeper) dueReleases(view *fsm.View) (heads []fsm.Reference) {
-	cutoffMs := time.Now().Add(-min(k.cfg.Policy.ObjectGrace, k.cfg.Policy.PurgeWithin)).UnixMilli()
+	cutoffMs := clustertime.Now().Add(-min(k.cfg.Policy.ObjectGrace, k.cfg.Policy.PurgeWithin)).UnixMilli()
 	for queue := range view.ReleaseQueues() {
 		i := slices.IndexFunc(queue, func(ref fsm.Reference) bool {
 			return k.deletions[ref.DeletedMs].timeMs <= cutoffMs && !k.waits(ref.Object)
@@ -105,7 +106,7 @@ func (k *Keeper) dueReleases(view *fsm.View) (heads []fsm.Reference) {
 // orphans.
 func (k *Keeper) releaseTask(ref fsm.Reference, n int) task {
 	unseal := k.unsealTask(ref, forRelease, func(_ []fsm.PageEntry, i int) bool { return i < n })
-	waitedForPage := time.Since(time.UnixMilli(k.deletions[ref.DeletedMs].timeMs))/lostPageGraces >= k.cfg.Policy.ObjectGrace
+	waitedForPage := clustertime.Since(time.UnixMilli(k.deletions[ref.DeletedMs].timeMs))/lostPageGraces >= k.cfg.Policy.ObjectGrace
 	return task{ref.Object, func(ctx context.Context) error {
 		err := unseal.do(ctx)
 		if !page.Damaged(err) || !waitedForPage {

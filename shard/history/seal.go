@@ -5,15 +5,15 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
 // sealSettled seals the runs that are due in all partitions.
 func (k *Keeper) sealSettled(ctx context.Context, view *fsm.View) error {
-	now := time.Now()
+	now := clustertime.Now()
 	// Only a survey finds the dead bytes that a repair or an old release has left, because the metadata has no time for
 	// them.
 	surveyed := sync.OnceValue(func() map[uint32]*merge.Shard {

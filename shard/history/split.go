@@ -13,6 +13,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/inventory"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -63,7 +64,7 @@ func (k *Keeper) unsealSplit(ctx context.Context, view *fsm.View) error {
 // and the deletion has nothing left to release.
 func (k *Keeper) dueSplit(view *fsm.View) []string {
 	var due []string
-	split, cutoffMs := make(map[string]bool), time.Now().Add(-k.cfg.Policy.PurgeWithin).UnixMilli()
+	split, cutoffMs := make(map[string]bool), clustertime.Now().Add(-k.cfg.Policy.PurgeWithin).UnixMilli()
 	for name := range view.SplitObjects() {
 		split[name] = true
 		deletedMs := view.ObjectDeadSinceMs(name)
@@ -173,7 +174,7 @@ func (k *Keeper) finishSplit(ctx context.Context, footers map[string][]*metav1.S
 		case view.ProvesUnsealed(footers[name]):
 			tasks = append(tasks, task{name, func(ctx context.Context) error {
 				res, err := k.propose(ctx, fsm.NewCommand(&metav1.DropObjects{
-					Objects: []string{name}, OrphanSegments: footers[name], TimeMs: time.Now().UnixMilli(),
+					Objects: []string{name}, OrphanSegments: footers[name], TimeMs: clustertime.Now().UnixMilli(),
 				}))
 				k.countMarked(len(res.GetDropped()))
 				return err

@@ -62,7 +62,7 @@ func newCompactor(c compaction) *compactor {
 }
 
 // maxKeys returns an upper limit for the number of keys that the pass adds to its set.
-func (c *compaction) maxKeys() int64 { return max(c.end-max(c.CompactedEnd, c.LogStart), 0) }
+func (c *compaction) maxKeys() int64 { return c.CountOffsets(max(c.CompactedEnd, c.LogStart), c.end) }
 
 // chunk returns the newest run that this round has not visited, and reports whether the round ends with it. logStart is
 // the current log start offset, because retention may have deleted segments since the pass started. The run is empty if

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/shard/upload"
@@ -196,10 +197,10 @@ func (m *Merger) plan(view *fsm.View) []*Shard {
 	start, led := time.Now(), m.ledShards()
 	scope := m.scope(led)
 	if start.Before(m.nextSurveyAt) && maps.Equal(led, m.surveyed) {
-		m.shards = m.cfg.Policy.refresh(m.shards, view, start, scope)
+		m.shards = m.cfg.Policy.refresh(m.shards, view, clustertime.At(start), scope)
 		m.refreshTime = time.Since(start)
 	} else {
-		m.shards, m.surveyed = m.cfg.Policy.Survey(view, start, scope), led
+		m.shards, m.surveyed = m.cfg.Policy.Survey(view, clustertime.At(start), scope), led
 		took := time.Since(start)
 		m.nextSurveyAt = start.Add(surveyInterval(took) - surveySlack)
 		m.refreshTime = min(m.refreshTime, took) // One slow refresh must not lengthen the pauses permanently.

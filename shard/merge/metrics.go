@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 )
 
@@ -116,5 +117,5 @@ func secondsSince(ms int64) float64 {
 	if ms == 0 {
 		return 0
 	}
-	return max(time.Since(time.UnixMilli(ms)).Seconds(), 0)
+	return max(clustertime.Since(time.UnixMilli(ms)).Seconds(), 0)
 }

@@ -9,6 +9,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -113,7 +114,7 @@ func (m *Merger) store(
 	defer cancel()
 	_, err = upload.Commit(ctx, m.cfg.Metadata, m.log, name, fsm.NewCommand(&metav1.MergeSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: job.Shard, Sources: job.Sources, Segments: obj.Segments,
-		Compacted: job.Reason == Compact, TimeMs: time.Now().UnixMilli(), CheckedIndex: checkedIndex,
+		Compacted: job.Reason == Compact, TimeMs: clustertime.Now().UnixMilli(), CheckedIndex: checkedIndex,
 	}))
 	if err == nil {
 		err = m.cfg.Metadata.Barrier(ctx) // The next plan must see this job's result.

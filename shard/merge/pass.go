@@ -9,6 +9,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -259,7 +260,7 @@ func (m *Merger) noteCompactions(ctx context.Context, finished []*compactor) err
 	for i, c := range finished {
 		notes[i] = fsm.NewCommand(&metav1.NoteCompaction{
 			PartitionId: c.ID, EndOffset: c.end, RemovedTombstonesEndOffset: c.tombstonesEnd, KeptTombstones: c.keptTombstones,
-			TimeMs: time.Now().UnixMilli(),
+			TimeMs: clustertime.Now().UnixMilli(),
 		})
 	}
 	for cmd := range fsm.Batches(fsm.FeatureLevelMerges, notes) {

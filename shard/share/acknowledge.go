@@ -97,9 +97,9 @@ func (l *Leader) BeginAcknowledge(key Key, member string, acks []Acknowledgement
 	}
 	p.err = l.with(key, func(q *queue) error {
 		var vs verdicts
-		start := q.draft.start()
+		start, open := q.kafkaStartLocked()
 		for _, a := range acks {
-			if a.Last >= q.draft.next && q.draft.unsettled == 0 {
+			if a.Last >= q.draft.next && !open {
 				return ErrLockLost
 			} else if a.Last >= q.draft.next {
 				return reason.Invalid("acknowledgements", "offset %d has not been delivered", a.Last)
@@ -118,6 +118,18 @@ func (l *Leader) BeginAcknowledge(key Key, member string, acks []Acknowledgement
 		p.err = ErrLockLost
 	}
 	return p
+}
+
+// kafkaStartLocked returns the start offset against which Kafka would check an acknowledgement, and whether a record is
+// open there. Kafka has no automatic letters, so it would already have settled the records that wait for one.
+func (q *queue) kafkaStartLocked() (start int64, open bool) {
+	if q.draft.index.counts.Dead == 0 || !q.config.AutomaticLetters(q.view) {
+		return q.draft.start(), q.draft.unsettled > 0
+	}
+	if start, open = q.draft.first(func(s status) bool { return !s.dead() }); !open {
+		start = q.draft.next
+	}
+	return start, open
 }
 
 func checkAcknowledgements(acks []Acknowledgement) error {

@@ -16,7 +16,7 @@ import (
 
 func TestAcknowledgementsSucceedOrFailTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := newFixture(t, groupconfig.DeadLetterEnable, "false")
 		f.produce(plain(10)...)
 		f.expect(f.request("a", 2), "0-1")
 		f.expect(f.request("a", 3), "2-4")
@@ -129,5 +129,20 @@ func TestReceiptIsInvalidAfterRecovery(t *testing.T) {
 		f.elect()
 		f.receive("0")
 		require.ErrorIs(t, f.trySettle(old, Accept), ErrLockLost)
+	})
+}
+
+func TestRecordThatWaitsForItsAutomaticLetterIsSettledForAKafkaMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.set(func() { f.letterErr = errOutage })
+		f.produce(plain(2)...)
+		f.expect(f.request("m", 2), "0-1")
+		acknowledge := func(last int64, action Action) error {
+			return f.leader.BeginAcknowledge(f.key, "m", []Acknowledgement{{Last: last, Actions: []Action{action}}}).Wait(t.Context())
+		}
+		require.NoError(t, acknowledge(0, Reject))
+		require.NoError(t, acknowledge(1, Accept), "Kafka ignores the offsets below its start offset")
+		require.Equal(t, Counts{Dead: 1}, f.stats().Counts)
 	})
 }

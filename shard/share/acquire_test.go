@@ -118,7 +118,7 @@ func TestUnsentRecordsAreRefunded(t *testing.T) {
 
 func TestLateDeliveriesAreSmaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := newFixture(t, groupconfig.DeadLetterEnable, "false")
 		f.produce(plain(40)...)
 		for _, want := range []string{"0-39", "0-39x2", "0-39x3"} {
 			f.receive(want)
@@ -189,7 +189,7 @@ func TestDueTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.DelayEnable, "true")
 		f.produce(delayed(time.Minute), deliverAt("soon"), deliverAt("-1"), delayed(-time.Hour), deliverAt("9223372036854775807"))
-		f.settle(f.receive("1-3"), Accept)
+		f.settle(f.receive("2-3"), Accept)
 		require.Equal(t, 2, f.metric("malformed_due_times_total"))
 		f.pass(time.Minute - time.Millisecond)
 		f.receive("")

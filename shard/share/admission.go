@@ -2,11 +2,13 @@ package share
 
 import (
 	"math"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/deadletter"
 	"github.com/streamhouse/streamhouse/internal/duetime"
 	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -23,6 +25,8 @@ type admission struct {
 	// resolve is ReadResult.Resolve of the read that is being scanned, and err is its failure.
 	resolve func(ref *fsm.Segment, offset int64) (*fsm.Segment, error)
 	err     error
+	// hints is nil unless a plan makes the admission.
+	hints *readHints
 	// compactedFrom is the offset from which a missing record counts as dropped by compaction.
 	compactedFrom int64
 	// capacity is how many more records may be admitted. The admission also ends with the batch in which it has found
@@ -44,16 +48,30 @@ type admission struct {
 type admissionRules struct {
 	group                      string
 	ordered, delays, committed bool
-	// letters makes a dead letter of a record whose due time is unusable. Without a dead-letter topic that would drop it.
+	// lettersOf is set in a redrive group, and names its queue. The group of a deleted queue must stop advancing, because
+	// it is deleted once the records that it has settled are gone.
+	lettersOf string
+	// letters makes a dead letter of a record whose due time is too late. Without letters, it waits until retention
+	// deletes it.
 	letters bool
+	// strict fails a record whose due time is malformed, which would otherwise run immediately.
+	strict bool
 	// retentionMs is how long a delayed record is retained, or fsm.Unlimited.
 	retentionMs int64
 }
 
 func (q *queue) rulesLocked() admissionRules {
+	letters := q.writesLetters() && q.accounts()
+	lettersOf, redrives := strings.CutSuffix(q.key.Group, fsm.RedriveSuffix)
+	if redrives {
+		_, redrives = q.view.ShareGroup(lettersOf)
+	}
+	if !redrives {
+		lettersOf = ""
+	}
 	return admissionRules{
-		group: q.key.Group, ordered: q.config.OrderByKey, delays: q.config.Delay, committed: q.config.ReadCommitted,
-		letters: q.config.DeadLetterTopic != "" && q.accounts(), retentionMs: q.topic.WaitingRetentionMs(),
+		group: q.key.Group, lettersOf: lettersOf, ordered: q.config.OrderByKey, delays: q.config.Delay, committed: q.config.ReadCommitted,
+		letters: letters, strict: letters || q.view.FeatureLevel() >= fsm.FeatureLevelSafeDefaults, retentionMs: q.topic.WaitingRetentionMs(),
 	}
 }
 
@@ -62,7 +80,7 @@ func (q *queue) admissibleLocked() bool { return q.draft.next < q.end && q.capac
 
 func (q *queue) newAdmissionLocked(wanted int) *admission {
 	a := &admission{
-		admissionRules: q.rulesLocked(), from: q.draft.next, to: q.draft.next, nowMs: q.now.UnixMilli(),
+		admissionRules: q.rulesLocked(), from: q.draft.next, to: q.draft.next, nowMs: q.nowMs,
 		inherited: q.inherited.From(q.draft.next), compactedFrom: math.MaxInt64, capacity: q.capacityLocked(), wanted: wanted,
 		manifest: q.manifest,
 	}
@@ -150,7 +168,7 @@ func (a *admission) scanBatch(b batch, end int64) {
 	if a.ordered && a.hashes == nil {
 		a.hashes = make([]uint64, 0, min(a.wanted+int(b.NumRecords()), a.capacity, 1<<10))
 	}
-	if a.ordered && a.wanted > 0 || a.delays || b.Sparse() || redriven {
+	if a.ordered && a.wanted > 0 || b.Sparse() || redriven || a.lettersOf != "" || a.delays && a.mayHaveDueTimes(b) {
 		if b.visit(func(r record.Record) {
 			if r.Offset >= a.to && r.Offset < end && !a.stopped {
 				a.addRecord(&r, plain, redriven)
@@ -172,9 +190,22 @@ func (a *admission) scanBatch(b batch, end int64) {
 	}
 }
 
+// mayHaveDueTimes spares the queues that delay no job the decoding of their records. A plan remembers the result,
+// because small fetches admit the same batch many times.
+func (a *admission) mayHaveDueTimes(b batch) bool {
+	if a.hints != nil && a.hints.undatedEnd == b.NextOffset() {
+		return false
+	}
+	found := b.MayContain(DeliverAtHeader)
+	if !found && a.hints != nil {
+		a.hints.undatedEnd = b.NextOffset()
+	}
+	return found
+}
+
 func (a *admission) addRecord(r *record.Record, s status, redriven bool) {
 	a.passMissing(r.Offset)
-	if a.inherited.Skip(r.Offset) > r.Offset || redriven && a.isForAnotherQueue(r) {
+	if a.inherited.Skip(r.Offset) > r.Offset || a.isForAnotherQueue(r, redriven) {
 		a.to = r.Offset + 1
 		return
 	}
@@ -198,13 +229,23 @@ func (a *admission) addRecord(r *record.Record, s status, redriven bool) {
 	}
 }
 
-func (a *admission) isForAnotherQueue(r *record.Record) bool {
+// isForAnotherQueue reports whether the group passes over a record. A redrive group must pass whatever is not a letter
+// of its queue, or retention would keep those records for it.
+func (a *admission) isForAnotherQueue(r *record.Record, redriven bool) bool {
+	if a.lettersOf != "" {
+		name, _ := r.LastHeader(deadletter.HeaderQueue)
+		return string(name) != a.lettersOf
+	}
+	if !redriven {
+		return false
+	}
 	name, ok := r.LastHeader(RedriveHeader)
 	return ok && string(name) != a.group
 }
 
 // schedule applies the due time of a record to its status. The record is scheduled even if that time has passed, so that
-// retention treats it alike whether it is read before or after it. A redrive overrules a malformed due time.
+// retention treats it alike whether it is read before or after it. A redrive writes a malformed due time only on
+// request.
 func (a *admission) schedule(r *record.Record, s status, redriven bool) (_ status, usable bool) {
 	value, ok := r.LastHeader(DeliverAtHeader)
 	if !ok {
@@ -215,7 +256,7 @@ func (a *admission) schedule(r *record.Record, s status, redriven bool) (_ statu
 	switch {
 	case redriven && !wellFormed:
 		return s, true
-	case a.letters && !wellFormed:
+	case a.strict && !wellFormed:
 		s = status{state: malformed}
 	case a.letters && !inTime:
 		s = status{state: tooLate}

@@ -7,8 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 func TestUnusableDueTimesBecomeLetters(t *testing.T) {
@@ -26,9 +28,35 @@ func TestUnusableDueTimesBecomeLetters(t *testing.T) {
 	})
 }
 
-func TestUnusableDueTimesAreReportedWithoutADeadLetterTopic(t *testing.T) {
+func TestUnusableDueTimeNeverRunsNow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.DelayEnable, "true")
+		f.produce(deliverAt("2099-01-01T09:00:00"), deliverAt("2199-01-01T00:00:00Z"))
+		f.pass(2 * time.Second)
+		require.Equal(t, []Letter{{0, 0, MalformedDueTime, false}, {1, 0, LateDueTime, false}}, get(f.world, &f.letters))
+
+		f.change(&metav1.ChangeShareGroup{SetConfig: map[string]string{groupconfig.DeadLetterEnable: "false"}})
+		f.produce(deliverAt("soon"), deliverAt("2199-01-01T00:00:00Z"))
+		f.pass(2 * time.Second)
+		f.receive("")
+		require.Equal(t, Counts{Delayed: 1}, f.stats().Counts)
+		require.EqualValues(t, 1, f.stats().Drops.Failed)
+	})
+}
+
+func TestDueTimeIsFoundBehindBatchesWithoutOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, groupconfig.DelayEnable, "true")
+		f.produce(plain(2)...)
+		f.produce(record.Record{}, delayed(time.Hour))
+		f.expect(f.request("", 1), "0")
+		f.receive("1-2")
+	})
+}
+
+func TestUnusableDueTimesAreReportedWithoutLetters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixtureAt(t, fsm.FeatureLevelSafeDefaults-1, groupconfig.DelayEnable, "true")
 		f.produce(deliverAt("soon"), deliverAt("99999999999999"))
 		f.receive("0")
 		require.Equal(t, Counts{Locked: 1, Delayed: 1}, f.stats().Counts)
@@ -67,7 +95,7 @@ func TestCrashAfterOrderlyReleasesEarnsOneIsolatedDelivery(t *testing.T) {
 		f.pass(time.Minute)
 		f.settle(f.receive("1x3"), Accept)
 		require.Zero(t, f.stats().Lag())
-		require.EqualValues(t, 1, f.stats().Drops.Failed)
+		require.Len(t, get(f.world, &f.letters), 1)
 	})
 }
 
@@ -88,6 +116,6 @@ func TestRecordThatIsAloneKeepsTheExactLimit(t *testing.T) {
 		f.settle(f.receive("0"), Release)
 		f.receive("0x2")
 		f.pass(time.Minute)
-		require.EqualValues(t, 1, f.stats().Drops.Failed)
+		require.Len(t, get(f.world, &f.letters), 1)
 	})
 }

@@ -27,7 +27,7 @@ func (q *queue) submitLocked(st *metav1.ShareStep) (*commit, error) {
 		st.StartOffset, st.Drops = d.next, d.drops.Proto()
 	}
 	st.CountDrops = q.accounts()
-	st.Group, st.PartitionId, st.Generation, st.TimeMs = q.key.Group, q.key.PartitionID, d.generation, q.now.UnixMilli()
+	st.Group, st.PartitionId, st.Generation, st.TimeMs = q.key.Group, q.key.PartitionID, d.generation, q.nowMs
 	st.Previous, st.Sequence = d.sequence, q.term.nextSequence(d.sequence, q.now)
 	if err := checkStep(st); err != nil { // In the log, such a step would stop every replica.
 		return nil, fmt.Errorf("prepare a step of queue %q: %w", q.key.Group, err)
@@ -111,7 +111,7 @@ func (q *queue) unlockLocked(unlocks ...*metav1.ShareUnlock) (*commit, error) {
 	}
 	c, err := q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Acknowledge{Acknowledge: &metav1.ShareAcknowledge{
 		Unlocks: unlocks, DeliveryLimit: int32(q.config.DeliveryLimit),
-		DeadLetters: q.config.DeadLetterTopic != "" || !q.caughtUp, // A stale view must not drop records.
+		DeadLetters: q.writesLetters() || !q.caughtUp, // A stale view must not drop records.
 		BackoffMs:   q.config.Backoff.Milliseconds(), BackoffMaxMs: q.config.BackoffMax.Milliseconds(),
 	}}})
 	for _, u := range unlocks {

@@ -86,9 +86,11 @@ func (q *queue) writeLetters(ctx context.Context) error {
 		death   *commit
 		config  groupconfig.Share
 		letters []Letter
+		writes  bool
 	)
 	err := q.do(func() error {
 		d, death, config, letters = q.draft, q.draft.last, q.config, q.nextLettersLocked()
+		writes = q.writesLetters()
 		if len(letters) == 0 {
 			q.letters.from = 0
 			letters = q.nextLettersLocked()
@@ -99,7 +101,7 @@ func (q *queue) writeLetters(ctx context.Context) error {
 		return err
 	}
 	cause, done := causeNoLetter, len(letters)
-	if config.DeadLetterTopic != "" {
+	if writes {
 		cause = causeLetterStored
 		done, err = q.term.cfg.Node.WriteDeadLetters(ctx, q.key, config, letters)
 		if !errors.Is(ctx.Err(), context.Canceled) {
@@ -112,7 +114,7 @@ func (q *queue) writeLetters(ctx context.Context) error {
 		var finished, incomplete offsetSet
 		for _, l := range letters[:done] {
 			switch {
-			case !q.letters.writing[l.Offset], cause == causeNoLetter && q.config.DeadLetterTopic != "":
+			case !q.letters.writing[l.Offset], cause == causeNoLetter && q.writesLetters():
 			case l.Gone && q.accounts():
 				incomplete.add(chunkOf(l.Offset))
 			default:

@@ -3,6 +3,7 @@ package share
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -111,6 +112,9 @@ func (m *Metrics) add(t *term) (remove func()) {
 func (m *Metrics) count(group string, events *[numEvents]int64) {
 	if *events == [numEvents]int64{} {
 		return
+	}
+	if queue, ok := strings.CutSuffix(group, fsm.RedriveSuffix); ok { // See fsm.ShareDrops.OfLetters.
+		group, events = queue, &[numEvents]int64{eventRetention: events[eventRetention] + events[eventFailed]}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

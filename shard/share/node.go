@@ -14,9 +14,9 @@ type Node interface {
 	// ReadBatches reads from a partition that this node leads, without waiting for new records. On behalf of
 	// BeginAcquire, it gets the context of that call, and the Leader keeps no reference to the batches.
 	ReadBatches(ctx context.Context, req ReadRequest) (ReadResult, error)
-	// WriteDeadLetters appends letters, which are sorted by offset, to the group's dead-letter topic. It returns how many
-	// of the first letters are committed, which is at least one unless it fails. The originals may have been deleted.
-	// It may reorder letters, to pass over those that it cannot store.
+	// WriteDeadLetters appends letters, which are sorted by offset, to the topic that cfg names, or else to the
+	// automatic one. It returns how many of the first letters are committed, which is at least one unless it fails. The
+	// originals may have been deleted. It may reorder letters, to pass over those that it cannot store.
 	WriteDeadLetters(ctx context.Context, key Key, cfg groupconfig.Share, letters []Letter) (stored int, err error)
 }
 

@@ -36,6 +36,8 @@ type readHints struct {
 	sparse     offsetSet
 	sparseBase int64
 	sparseCRC  uint32
+	// undatedEnd is the end offset of the last batch that was found to have no due time.
+	undatedEnd int64
 }
 
 func (h *readHints) skipAfterFailure(offset, next int64, now time.Time) {
@@ -208,6 +210,7 @@ func (pl *plan) use(r *reading) error {
 			}
 			if pl.pickLocked(r); !pl.complete() && q.draft.next < r.end && q.admissibleLocked() {
 				next = q.newAdmissionLocked((pl.wanted - pl.records) * pl.effort)
+				next.hints = &q.reads
 				pl.effort = min(2*pl.effort, 1<<14)
 			}
 			return nil

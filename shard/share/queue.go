@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
@@ -45,14 +47,17 @@ type queue struct {
 
 // conditions is what a queue has last seen of the clock, the metadata and the shard.
 type conditions struct {
+	// now is for timeouts, and nowMs is the same instant in the cluster's time, for the times that are stored.
 	now    time.Time
+	nowMs  int64
 	view   *fsm.View
 	config groupconfig.Share
 	// caughtUp is term.caughtUp from before the view was taken.
 	caughtUp bool
 	// saved has the generation 0 unless the group consumes the partition.
 	saved fsm.ShareStart
-	// inherited has the offsets at or above the next one that an earlier generation has settled. It may have lower ones too.
+	// inherited has the offsets at or above the next one that an earlier generation has settled, and the offset gaps.
+	// It may have lower ones too.
 	inherited offsetset.Set
 	topic     fsm.EffectiveConfig
 	// manifest is nil if the view lacks the partition.
@@ -81,17 +86,28 @@ type draft struct {
 // accounts reports whether steps and saves may use what fsm.FeatureLevelQueueAccounting has added.
 func (c *conditions) accounts() bool { return c.view.FeatureLevel() >= fsm.FeatureLevelQueueAccounting }
 
+func (c *conditions) writesLetters() bool { return c.config.WritesLetters(c.view) }
+
 func (c *conditions) useView(view *fsm.View, key Key) {
-	before := c.saved
+	before, gapsBefore := c.saved, c.offsetGaps()
 	c.view, c.config = view, configOf(view, key.Group)
 	c.saved, _ = view.ShareStart(key.Group, key.PartitionID)
-	if c.saved.Offset != before.Offset || c.saved.EncodedSettled() != before.EncodedSettled() {
-		c.inherited = c.saved.Settled()
-	}
 	if c.manifest, _ = view.Partition(key.PartitionID); c.manifest != nil {
 		t := view.TopicOf(c.manifest)
 		c.logStart, c.topic = c.manifest.LogStart, t.EffectiveConfig()
 	}
+	gaps := c.offsetGaps()
+	if c.saved.Offset != before.Offset || c.saved.EncodedSettled() != before.EncodedSettled() || !slices.Equal(gaps, gapsBefore) {
+		c.inherited = c.saved.Settled().Union(gaps)
+	}
+}
+
+// offsetGaps returns the partition's offset gaps. They count as settled, because they hold no jobs.
+func (c *conditions) offsetGaps() offsetset.Set {
+	if c.manifest == nil {
+		return nil
+	}
+	return c.manifest.OffsetGaps
 }
 
 // do calls f under the queue's lock, with a current draft and conditions. It fails unless the leader holds its lease and
@@ -119,6 +135,7 @@ func (q *queue) doWith(d *draft, f func() error) error {
 func (q *queue) refreshLocked() error {
 	cfg := &q.term.cfg
 	q.now = time.Now()
+	q.nowMs = clustertime.At(q.now).UnixMilli()
 	highWatermark, lastStable, err := cfg.Partitions.Ends(q.key.PartitionID)
 	if err != nil || q.closed {
 		q.noteDeletionLocked()
@@ -157,7 +174,7 @@ func (q *queue) refreshLocked() error {
 	case d.failed:
 		return errNotReady
 	}
-	q.draft.reindex(q.now.UnixMilli())
+	q.draft.reindex(q.nowMs)
 	return nil
 }
 
@@ -176,7 +193,7 @@ func (q *queue) countSkippedLocked() {
 	switch d := q.draft; {
 	case d != nil && d.generation != q.saved.Generation:
 		skipped -= d.drops.Skipped
-	case q.loaded || skipped != q.saved.Drops.Total() || q.now.Sub(time.UnixMilli(q.saved.Drops.LastMs)) > taskTimeout:
+	case q.loaded || skipped != q.saved.Drops.Total() || q.nowMs-q.saved.Drops.LastMs > taskTimeout.Milliseconds():
 		return
 	}
 	q.term.cfg.Metrics.count(q.key.Group, &[numEvents]int64{eventSkipped: max(skipped, 0)})
@@ -196,7 +213,7 @@ func (q *queue) loadLocked() error {
 	if err != nil {
 		return fmt.Errorf("copy the state of queue %q: %w", q.key.Group, err)
 	}
-	p.reindex(q.now.UnixMilli())
+	p.reindex(q.nowMs)
 	q.draft = &draft{partition: p, timers: make(map[uint64]*lockTimer)}
 	for _, l := range state.GetLocks() {
 		q.startTimerLocked(l.GetId(), q.term.cfg.Lease)
@@ -285,7 +302,8 @@ func (q *queue) maintain() (needed bool) {
 	maps.DeleteFunc(q.sessions, func(_ string, last time.Time) bool { return q.now.Sub(last) > q.config.LockDuration+sessionIdleTime })
 	_ = q.discardDeletedLocked() // The next tick retries.
 	q.startLettersLocked()
-	if q.mayExpireLocked() {
+	// The drops of dead letters are reported from the saved totals.
+	if q.mayExpireLocked() || IsRedriveGroup(q.key.Group) && q.saved.Drops.Max(q.draft.drops) != q.saved.Drops {
 		signal(q.term.saveNow)
 	}
 	return true

@@ -13,20 +13,19 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-const redriveSuffix = ".redrive"
-
 // RedriveGroup returns the name of the share group through which a queue's redrives consume its dead letters.
-func RedriveGroup(name string) string { return name + redriveSuffix }
+func RedriveGroup(name string) string { return name + fsm.RedriveSuffix }
 
-// IsRedriveGroup reports whether a name is a result of RedriveGroup. Such a group has fixed configs and no metrics.
-func IsRedriveGroup(name string) bool { return strings.HasSuffix(name, redriveSuffix) }
+// IsRedriveGroup reports whether a name is a result of RedriveGroup. Such a group has fixed configs, and admits only
+// the letters of its queue.
+func IsRedriveGroup(name string) bool { return strings.HasSuffix(name, fsm.RedriveSuffix) }
 
 func configOf(view *fsm.View, group string) groupconfig.Share {
 	if !IsRedriveGroup(group) {
 		return groupconfig.ShareOf(view.GroupConfig(group))
 	}
 	config := groupconfig.ShareOf(nil)
-	config.ReadCommitted, config.DeliveryLimit = true, math.MaxInt32
+	config.ReadCommitted, config.DeliveryLimit, config.DropFailed = true, math.MaxInt32, true
 	return config
 }
 

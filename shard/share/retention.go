@@ -1,6 +1,8 @@
 package share
 
-import "github.com/streamhouse/streamhouse/fsm"
+import (
+	"github.com/streamhouse/streamhouse/fsm"
+)
 
 // retainFromLocked returns the offset from which retention by time must keep the records, or false if it need not wait for the
 // queue. The controller learns of it only with the next save, so it also covers the records that may come to wait before then:
@@ -17,12 +19,12 @@ func (q *queue) retainFromLocked() (offset int64, ok bool) {
 		return start, true
 	}
 	waits := func(s status) bool {
-		recent := q.topic.RetentionMs == fsm.Unlimited || q.now.UnixMilli()-s.dueMs <= q.topic.RetentionMs
+		recent := q.topic.RetentionMs == fsm.Unlimited || q.nowMs-s.dueMs <= q.topic.RetentionMs
 		// A refund takes back the delivery, but cannot restore the due time that the lock has replaced. Only the size of that
-		// delivery then tells a record that may have been delayed from a backlog.
-		refunded := c.Delay && s.deliverySize > 0
-		started := s.state != available || s.deliveries > 0 || refunded
-		return s.state == scheduled || started && (c.Waits() || q.saved.Retains) || recent && c.Waits()
+		// delivery then tells a record that may have been delayed from a backlog, even if delays have been disabled since.
+		started := s.state != available || s.deliveries > 0 || s.deliverySize > 0
+		stuck := s.dead() && q.letters.failure != ""
+		return s.state == scheduled || stuck || started && (c.Waits() || q.saved.Retains) || recent && c.Waits()
 	}
 	if offset, ok = q.draft.first(waits); ok || !c.Waits() {
 		return offset, ok

@@ -56,8 +56,23 @@ func TestRetentionKeepsADelayedRecordThatNeverReachedItsWorker(t *testing.T) {
 		require.EqualValues(t, 0, f.retainFrom())
 		f.elect()
 		require.EqualValues(t, 0, f.retainFrom())
+		f.change(&metav1.ChangeShareGroup{UnsetConfig: []string{groupconfig.DelayEnable}})
+		require.EqualValues(t, 0, f.retainFrom(), "disabling delays discards nothing")
 		f.settle(f.receive("0"), Accept)
-		require.EqualValues(t, 1, f.retainFrom())
+		require.EqualValues(t, -1, f.retainFrom())
+	})
+}
+
+func TestRetentionWaitsForTheAutomaticLetterOfAPlainGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.set(func() { f.letterErr = errOutage })
+		f.produce(plain(1)...)
+		f.settle(f.receive("0"), Reject)
+		require.EqualValues(t, 0, f.retainFrom())
+		f.set(func() { f.letterErr = nil })
+		f.pass(10 * time.Second)
+		require.EqualValues(t, -1, f.retainFrom())
 	})
 }
 

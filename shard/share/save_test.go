@@ -129,7 +129,7 @@ func TestRecordIsNotSavedAsSettledBeforeItsLetterIsUploaded(t *testing.T) {
 
 func TestDropsOutlastElectionsAndResets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := newFixture(t, groupconfig.DeadLetterEnable, "false")
 		f.configureTopic(fsm.ConfigCleanupPolicy, "compact")
 		f.produce(plain(4)...)
 		f.produce(plain(4)...)

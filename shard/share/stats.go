@@ -27,7 +27,7 @@ func (l *Leader) Stats(ctx context.Context, key Key, resetOffset int64) (stats S
 			return
 		}
 		if n := q.countPassedLocked(resetOffset); n > 0 {
-			stats.Drops.Skipped, stats.Drops.LastMs = stats.Drops.Skipped+n, q.now.UnixMilli()
+			stats.Drops.Skipped, stats.Drops.LastMs = stats.Drops.Skipped+n, q.nowMs
 		}
 	})
 	return stats, err
@@ -69,7 +69,7 @@ func (l *Leader) inspect(ctx context.Context, key Key, f func(*queue)) error {
 }
 
 func (q *queue) statsLocked() Stats {
-	d, nowMs := q.draft, q.now.UnixMilli()
+	d, nowMs := q.draft, q.nowMs
 	next := q.firstUnreadLocked()
 	s := Stats{
 		Counts: d.index.counts, Generation: d.generation, StartOffset: q.inherited.Skip(next), EndOffset: max(q.end, next),
@@ -155,7 +155,7 @@ func (q *queue) describeLocked(pg *page, offset int64) Unsettled {
 		if t := q.draft.timers[s.lock]; t != nil {
 			left = t.deadlineOf(offset).Sub(q.now)
 		}
-		u.Holder, u.DueMs = q.draft.locks[s.lock].holder.GetName(), q.now.Add(left).UnixMilli()
+		u.Holder, u.DueMs = q.draft.locks[s.lock].holder.GetName(), q.nowMs+left.Milliseconds()
 	}
 	return u
 }

@@ -50,7 +50,7 @@ func (q *queue) currentSurveyLocked() *survey {
 	}
 	q.term.surveyed.Add(int64(sv.unsettled - before))
 	sv.compacted = sv.compacted.From(from)
-	sv.reindex(q.now.UnixMilli())
+	sv.reindex(q.nowMs)
 	return sv
 }
 

@@ -30,7 +30,9 @@ func TestDeadRecordsWaitForTheirLetters(t *testing.T) {
 
 		f.set(func() { f.letterErr = errOutage })
 		f.settle(f.receive("2"), Reject)
-		f.change(&metav1.ChangeShareGroup{UnsetConfig: []string{groupconfig.DeadLetterTopic}})
+		f.change(&metav1.ChangeShareGroup{
+			UnsetConfig: []string{groupconfig.DeadLetterTopic}, SetConfig: map[string]string{groupconfig.DeadLetterEnable: "false"},
+		})
 		f.pass(time.Second)
 		require.Zero(t, f.stats().Lag())
 		require.Equal(t, 1, f.metric("dropped_records_total failed"))
@@ -188,7 +190,7 @@ func TestStaleViewDoesNotRecreateDeletedQueue(t *testing.T) {
 
 func TestStaleViewDropsNoDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := newFixture(t, groupconfig.DeadLetterEnable, "false")
 		old := f.View()
 		f.change(&metav1.ChangeShareGroup{SetConfig: map[string]string{groupconfig.DeadLetterTopic: "dead"}})
 		f.produce(plain(1)...)

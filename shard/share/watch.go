@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
@@ -180,7 +181,7 @@ func (q *queue) wakeWatcher() (wait time.Duration, needed bool) {
 		return w.quietUntil.Sub(q.now), true
 	default:
 		if pg, ok := q.draft.index.delayed.Min(); ok {
-			return time.UnixMilli(pg.summary.dueMs).Sub(q.now), true
+			return time.UnixMilli(pg.summary.dueMs).Sub(clustertime.At(q.now)), true
 		}
 	}
 	return 0, true

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -75,7 +75,7 @@ func (c *Coordinator) evictIdle(ctx context.Context, t *term) bool {
 	var idle []idleID
 	c.log.Read(func(r *Registry) {
 		if weight = r.weight; weight > evictAbove {
-			idle = r.idleIDs(time.Now().UnixMilli())
+			idle = r.idleIDs(clustertime.Now().UnixMilli())
 		}
 	})
 	if weight <= evictAbove {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/shard/slots"
@@ -86,7 +87,7 @@ func (c *Coordinator) Lead(ctx context.Context) (run func()) {
 // come from a clock that is ahead of this one. Deadlines are then kept on the monotonic clock.
 func remaining(s *State, now time.Time) time.Duration {
 	timeout := time.Duration(s.TimeoutMs) * time.Millisecond
-	return min(timeout, timeout-now.Sub(time.UnixMilli(s.StartedMs)))
+	return min(timeout, timeout-clustertime.At(now).Sub(time.UnixMilli(s.StartedMs)))
 }
 
 // inheritedDeadline returns the deadline of a transaction that was opened under an earlier leader. The grace period
@@ -99,7 +100,7 @@ func inheritedDeadline(s *State, now time.Time) time.Time {
 // firstDeadline returns the deadline of a transaction that the term has not seen before. One that has arrived from
 // another shard gets the same grace period as an inherited one.
 func (c *Coordinator) firstDeadline(s *State, now time.Time) time.Time {
-	if time.UnixMilli(s.StartedMs).Before(c.connections.arrival(RoutingKey(s.ID))) {
+	if time.UnixMilli(s.StartedMs).Before(clustertime.At(c.connections.arrival(RoutingKey(s.ID)))) {
 		return inheritedDeadline(s, now)
 	}
 	return now.Add(remaining(s, now))
@@ -177,7 +178,7 @@ func (c *Coordinator) expiryCommands(t *term, now time.Time) (commands []Command
 			if _, generated := GroupOf(s.ID); generated {
 				retention = generatedIDRetention
 			}
-			return !s.active() && r.holds(s.ID) && now.Sub(time.UnixMilli(t.useTimes.Correct(s.ID, s.UsedMs))) > retention
+			return !s.active() && r.holds(s.ID) && clustertime.At(now).Sub(time.UnixMilli(t.useTimes.Correct(s.ID, s.UsedMs))) > retention
 		})
 	})
 	for i := range idle {

@@ -13,6 +13,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -24,9 +25,10 @@ const (
 	retryDelay = 500 * time.Millisecond
 )
 
-// NewObject returns a new, unique object name and a writer for that object.
+// NewObject returns a new, unique object name and a writer for that object. Retention counts from the time in the
+// name.
 func NewObject(view *fsm.View, nodeID string, shard uint32) (name string, w *segment.Writer) {
-	id := ulid.Make()
+	id := ulid.MustNew(ulid.Timestamp(clustertime.Latest()), ulid.DefaultEntropy())
 	return segment.Name(view.ClusterID(), view.Generations().Newest, shard, id), segment.NewWriter(segment.Source{
 		ClusterID: view.ClusterID(), NodeID: nodeID, Shard: shard, CreatedMs: int64(id.Time()), RecoveryID: view.RecoveryID(),
 		MarkerLeads: view.FeatureLevel() >= fsm.FeatureLevelSafeguards,

@@ -2,21 +2,20 @@ package object
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 )
 
-// probePrefix is the name prefix of the objects that Probe and ProbeAccess create.
+// probePrefix is the name prefix of the objects that the probes create.
 const probePrefix = "probe/"
 
 // Probe checks that an object store is reachable and supports writes, listings, ranged reads and deletes. It also
 // checks that the store does not overwrite objects. It deletes the object that it creates. A permanent error (see
 // MayRetry) describes what to fix.
 func Probe(ctx context.Context, b Bucket) error {
-	name := probePrefix + strings.ToLower(rand.Text())
+	name := newProbeName()
 	if err := put(ctx, b, name, probeBody); err != nil {
 		return fmt.Errorf("cannot write to the object store: %w", err)
 	}

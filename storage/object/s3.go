@@ -11,7 +11,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
@@ -29,9 +29,12 @@ type s3Bucket struct {
 	// omitChecksum is set for servers that reject checksums.
 	omitChecksum bool
 	// If sse is empty, the bucket's default encryption applies.
-	sse        types.ServerSideEncryption
-	kmsKey     *string
-	sseWarning sync.Once
+	sse    types.ServerSideEncryption
+	kmsKey *string
+	// sseConfirmed is set if the store confirmed sse for the latest object. Until then, Put first writes a probe below
+	// prefix, which is the only part of the bucket that the credentials may cover.
+	sseConfirmed atomic.Bool
+	prefix       string
 }
 
 var _ Bucket = (*s3Bucket)(nil)
@@ -98,7 +101,7 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 	}
 	b := &s3Bucket{
 		bucket: l.bucket, log: log, sse: types.ServerSideEncryption(l.params["sse"]), tokens: newAWSTokens(chain, o),
-		omitChecksum: cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired,
+		omitChecksum: cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired, prefix: l.prefix,
 	}
 	cfg.Credentials = aws.CredentialsProviderFunc(b.tokens.get)
 	cfg.APIOptions = nil // they are meant for the credential chain
@@ -136,10 +139,24 @@ func (b *s3Bucket) Put(ctx context.Context, name string, body io.ReadSeeker, siz
 	if err := checkName(name); err != nil {
 		return err
 	}
+	if err := b.checkEncryption(ctx); err != nil {
+		return err
+	}
+	encrypted, err := b.putObject(ctx, name, body, sizeBytes)
+	if err == nil && !encrypted {
+		// An error would only cause the records to be uploaded again. The next Put fails if the store stays like this.
+		b.sseConfirmed.Store(false)
+		b.log.Warn("object store did not confirm sse; the object may be stored without encryption", "sse", b.sse, "object", name)
+	}
+	return err
+}
+
+// putObject writes an object, and reports whether the store has confirmed the requested encryption, if any.
+func (b *s3Bucket) putObject(ctx context.Context, name string, body io.ReadSeeker, sizeBytes int64) (encrypted bool, err error) {
 	crc := crc32.NewIEEE()
 	up, err := newUpload(body, sizeBytes, crc)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer func() { _ = up.Close() }()
 	in := &s3.PutObjectInput{
@@ -152,18 +169,9 @@ func (b *s3Bucket) Put(ctx context.Context, name string, body io.ReadSeeker, siz
 	}
 	out, err := b.client.PutObject(ctx, in)
 	if err != nil {
-		return b.wrapError(name, err)
+		return false, b.wrapError(name, err)
 	}
-	if err := b.confirmPut(ctx, name, up, checksum, out); err != nil {
-		return err
-	}
-	if b.sse != "" && out.ServerSideEncryption != b.sse {
-		// Only warn. The object is already stored, and an error would cause its records to be uploaded over and over.
-		b.sseWarning.Do(func() {
-			b.log.Warn("object store does not confirm sse; objects may be stored without encryption", "sse", b.sse, "answer", out.ServerSideEncryption)
-		})
-	}
-	return nil
+	return b.sse == "" || out.ServerSideEncryption == b.sse, b.confirmPut(ctx, name, up, checksum, out)
 }
 
 // Get implements Bucket.

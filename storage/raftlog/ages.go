@@ -3,6 +3,8 @@ package raftlog
 import (
 	"slices"
 	"time"
+
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 const (
@@ -116,7 +118,7 @@ func (a *ages) lastOlderThan(age time.Duration, now instant) uint64 {
 
 func (s *Store) now() instant {
 	now := time.Now()
-	return instant{now.UnixMilli(), now.Sub(s.start)}
+	return instant{clustertime.At(now).UnixMilli(), now.Sub(s.start)}
 }
 
 // OldestRecordAge returns the age of the oldest records in the log, or 0 if there are none. Deleted entries count until

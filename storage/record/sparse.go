@@ -1,6 +1,7 @@
 package record
 
 import (
+	"bytes"
 	"encoding/binary"
 	"iter"
 	"math"
@@ -37,6 +38,15 @@ func (b Batch) Filter(keep func(Record) bool) (Batch, error) {
 	default:
 		return kept.appendBatch(nil, b, b.BaseOffset(), b.Compression())
 	}
+}
+
+// MayContain reports whether the encoded records contain a text, such as the key of a header, or cannot be
+// decompressed. It is much faster than decoding them.
+func (b Batch) MayContain(text string) bool {
+	in := buffers.Get().(*[]byte)
+	defer buffers.Put(in)
+	data, err := b.pooledRecords(in)
+	return err != nil || bytes.Contains(data, []byte(text))
 }
 
 // Slice returns a copy of a dense, uncompressed batch with only the records in some ranges of offsets. The ranges include

@@ -52,16 +52,39 @@ const FillerProducerID = math.MaxInt64
 
 // NewFiller returns a marker that only occupies an offset, so that a Kafka consumer advances past it. It has no timestamp,
 // which keeps a search by time from finding it.
-func NewFiller(offset int64) Batch {
-	b := NewMarker(FillerProducerID, 0, true, noTimestamp)
+func NewFiller(offset int64) Batch { return newFiller(offset, 0) }
+
+// NewGapFiller returns the filler at the last offset of the offset gap [from, to). The length of the gap takes the
+// place of the coordinator's epoch, so that a mirror can tell lost records from compacted ones.
+func NewGapFiller(from, to int64) Batch { return newFiller(to-1, uint32(min(to-from, math.MaxInt32))) }
+
+// GapBefore returns the number of offsets in the offset gap that ends with a filler, given the value of its record.
+func GapBefore(value []byte) int64 {
+	if len(value) != markerValueBytes {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint32(value[2:]))
+}
+
+func newFiller(offset int64, gap uint32) Batch {
+	b := newMarker(FillerProducerID, 0, true, noTimestamp, gap)
 	b.SetBaseOffset(offset)
 	b.SetLeaderEpoch(0)
 	return b
 }
 
+// markerValueBytes is the size of a version and a coordinator's epoch.
+const markerValueBytes = 6
+
 // NewMarker returns the control batch that ends a transaction in a partition, in Kafka's format. The key of its only
 // record holds a version and the type. The value holds a version and the coordinator's epoch, which clients ignore.
 func NewMarker(producerID int64, epoch int16, commit bool, timestampMs int64) Batch {
+	return newMarker(producerID, epoch, commit, timestampMs, 0)
+}
+
+func newMarker(producerID int64, epoch int16, commit bool, timestampMs int64, coordinatorEpoch uint32) Batch {
+	value := make([]byte, markerValueBytes)
+	binary.BigEndian.PutUint32(value[2:], coordinatorEpoch)
 	key := []byte{0, 0, 0, controlAbort}
 	if commit {
 		key[3] = controlCommit
@@ -70,7 +93,7 @@ func NewMarker(producerID int64, epoch int16, commit bool, timestampMs int64) Ba
 		config: BuilderConfig{ProducerID: producerID, ProducerEpoch: epoch, BaseSequence: -1},
 		buf:    make([]byte, HeaderBytes, HeaderBytes+32),
 	}
-	bl.Append(Record{TimestampMs: timestampMs, Key: key, Value: make([]byte, 6)})
+	bl.Append(Record{TimestampMs: timestampMs, Key: key, Value: value})
 	b := Batch(bl.buf)
 	bl.writeHeader(b)
 	binary.BigEndian.PutUint16(b[atAttributes:], attrTransactional|attrControl)

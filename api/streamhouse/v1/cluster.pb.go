@@ -146,8 +146,10 @@ type GetClusterStatusResponse struct {
 	// The nodes that are voters in the responding node's log of the metadata group, but are down or have lost their data.
 	// It is set only while no metadata leader is known.
 	MissingVoters []string `protobuf:"bytes,15,rep,name=missing_voters,json=missingVoters,proto3" json:"missing_voters,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The number of ACLs that have no effect, because the security mode is off.
+	UnenforcedAcls uint32 `protobuf:"varint,16,opt,name=unenforced_acls,json=unenforcedAcls,proto3" json:"unenforced_acls,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusResponse) Reset() {
@@ -283,6 +285,13 @@ func (x *GetClusterStatusResponse) GetMissingVoters() []string {
 		return x.MissingVoters
 	}
 	return nil
+}
+
+func (x *GetClusterStatusResponse) GetUnenforcedAcls() uint32 {
+	if x != nil {
+		return x.UnenforcedAcls
+	}
+	return 0
 }
 
 // Founding describes a node that is waiting to bootstrap or join a cluster.
@@ -2789,7 +2798,7 @@ var File_streamhouse_v1_cluster_proto protoreflect.FileDescriptor
 const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1cstreamhouse/v1/cluster.proto\x12\x0estreamhouse.v1\x1a\x1astreamhouse/v1/error.proto\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xe4\x04\n" +
+	"\x17GetClusterStatusRequest\"\x8d\x05\n" +
 	"\x18GetClusterStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -2807,7 +2816,8 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\boutdated\x18\f \x01(\bR\boutdated\x12'\n" +
 	"\x0fmetadata_voters\x18\r \x01(\rR\x0emetadataVoters\x12)\n" +
 	"\x10metadata_stalled\x18\x0e \x01(\bR\x0fmetadataStalled\x12%\n" +
-	"\x0emissing_voters\x18\x0f \x03(\tR\rmissingVoters\"m\n" +
+	"\x0emissing_voters\x18\x0f \x03(\tR\rmissingVoters\x12'\n" +
+	"\x0funenforced_acls\x18\x10 \x01(\rR\x0eunenforcedAcls\"m\n" +
 	"\bFounding\x12\x1d\n" +
 	"\n" +
 	"nodes_seen\x18\x01 \x01(\x05R\tnodesSeen\x12%\n" +

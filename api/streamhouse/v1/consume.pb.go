@@ -854,7 +854,9 @@ type ListedOffset struct {
 	// The timestamp of the record at offset, or -1 if it is unknown.
 	TimestampMs int64 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
 	// The cluster-wide ID of the partition.
-	PartitionId   uint64 `protobuf:"varint,4,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	PartitionId uint64 `protobuf:"varint,4,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// The offset gaps that recoveries and forced promotions have left in the partition, in ascending order.
+	Gaps          []*OffsetGap `protobuf:"bytes,5,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -913,6 +915,67 @@ func (x *ListedOffset) GetTimestampMs() int64 {
 func (x *ListedOffset) GetPartitionId() uint64 {
 	if x != nil {
 		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *ListedOffset) GetGaps() []*OffsetGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+// OffsetGap is a range of offsets that have no records and are never assigned.
+type OffsetGap struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	StartOffset int64                  `protobuf:"varint,1,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// The offset after the gap.
+	EndOffset     int64 `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OffsetGap) Reset() {
+	*x = OffsetGap{}
+	mi := &file_streamhouse_v1_consume_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OffsetGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OffsetGap) ProtoMessage() {}
+
+func (x *OffsetGap) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_consume_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OffsetGap.ProtoReflect.Descriptor instead.
+func (*OffsetGap) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_consume_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *OffsetGap) GetStartOffset() int64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *OffsetGap) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
 	}
 	return 0
 }
@@ -988,12 +1051,17 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\n" +
 	"\bposition\"M\n" +
 	"\x13ListOffsetsResponse\x126\n" +
-	"\aoffsets\x18\x01 \x03(\v2\x1c.streamhouse.v1.ListedOffsetR\aoffsets\"\x8a\x01\n" +
+	"\aoffsets\x18\x01 \x03(\v2\x1c.streamhouse.v1.ListedOffsetR\aoffsets\"\xb9\x01\n" +
 	"\fListedOffset\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMs\x12!\n" +
-	"\fpartition_id\x18\x04 \x01(\x04R\vpartitionId*d\n" +
+	"\fpartition_id\x18\x04 \x01(\x04R\vpartitionId\x12-\n" +
+	"\x04gaps\x18\x05 \x03(\v2\x19.streamhouse.v1.OffsetGapR\x04gaps\"M\n" +
+	"\tOffsetGap\x12!\n" +
+	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset*d\n" +
 	"\tIsolation\x12\x19\n" +
 	"\x15ISOLATION_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18ISOLATION_READ_COMMITTED\x10\x01\x12\x1e\n" +
@@ -1012,7 +1080,7 @@ func file_streamhouse_v1_consume_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_consume_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_consume_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_streamhouse_v1_consume_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_streamhouse_v1_consume_proto_goTypes = []any{
 	(Isolation)(0),                       // 0: streamhouse.v1.Isolation
 	(*ConsumeRequest)(nil),               // 1: streamhouse.v1.ConsumeRequest
@@ -1024,24 +1092,26 @@ var file_streamhouse_v1_consume_proto_goTypes = []any{
 	(*ListOffsetsRequest)(nil),           // 7: streamhouse.v1.ListOffsetsRequest
 	(*ListOffsetsResponse)(nil),          // 8: streamhouse.v1.ListOffsetsResponse
 	(*ListedOffset)(nil),                 // 9: streamhouse.v1.ListedOffset
-	(*durationpb.Duration)(nil),          // 10: google.protobuf.Duration
-	(*ConsumedRecord)(nil),               // 11: streamhouse.v1.ConsumedRecord
+	(*OffsetGap)(nil),                    // 10: streamhouse.v1.OffsetGap
+	(*durationpb.Duration)(nil),          // 11: google.protobuf.Duration
+	(*ConsumedRecord)(nil),               // 12: streamhouse.v1.ConsumedRecord
 }
 var file_streamhouse_v1_consume_proto_depIdxs = []int32{
-	10, // 0: streamhouse.v1.ConsumeRequest.max_wait:type_name -> google.protobuf.Duration
+	11, // 0: streamhouse.v1.ConsumeRequest.max_wait:type_name -> google.protobuf.Duration
 	0,  // 1: streamhouse.v1.ConsumeRequest.isolation:type_name -> streamhouse.v1.Isolation
-	11, // 2: streamhouse.v1.ConsumeResponse.records:type_name -> streamhouse.v1.ConsumedRecord
+	12, // 2: streamhouse.v1.ConsumeResponse.records:type_name -> streamhouse.v1.ConsumedRecord
 	0,  // 3: streamhouse.v1.ConsumeStreamRequest.isolation:type_name -> streamhouse.v1.Isolation
-	11, // 4: streamhouse.v1.ConsumeStreamResponse.records:type_name -> streamhouse.v1.ConsumedRecord
-	10, // 5: streamhouse.v1.ConsumeRecordBatchesRequest.max_wait:type_name -> google.protobuf.Duration
+	12, // 4: streamhouse.v1.ConsumeStreamResponse.records:type_name -> streamhouse.v1.ConsumedRecord
+	11, // 5: streamhouse.v1.ConsumeRecordBatchesRequest.max_wait:type_name -> google.protobuf.Duration
 	0,  // 6: streamhouse.v1.ConsumeRecordBatchesRequest.isolation:type_name -> streamhouse.v1.Isolation
 	0,  // 7: streamhouse.v1.ListOffsetsRequest.isolation:type_name -> streamhouse.v1.Isolation
 	9,  // 8: streamhouse.v1.ListOffsetsResponse.offsets:type_name -> streamhouse.v1.ListedOffset
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 9: streamhouse.v1.ListedOffset.gaps:type_name -> streamhouse.v1.OffsetGap
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_consume_proto_init() }
@@ -1061,7 +1131,7 @@ func file_streamhouse_v1_consume_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_consume_proto_rawDesc), len(file_streamhouse_v1_consume_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

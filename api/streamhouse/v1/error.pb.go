@@ -182,6 +182,8 @@ const (
 	ErrorReason_ERROR_REASON_TOPIC_PROTECTED ErrorReason = 73
 	// NOT_FOUND: the consumer group has no saved offsets, or none for the requested change.
 	ErrorReason_ERROR_REASON_NOTHING_TO_UNDO ErrorReason = 74
+	// FAILED_PRECONDITION: the change of a topic can delete records, and the request does not confirm that.
+	ErrorReason_ERROR_REASON_CONFIRMATION_REQUIRED ErrorReason = 75
 )
 
 // Enum value maps for ErrorReason.
@@ -262,6 +264,7 @@ var (
 		72: "ERROR_REASON_LOCK_LOST",
 		73: "ERROR_REASON_TOPIC_PROTECTED",
 		74: "ERROR_REASON_NOTHING_TO_UNDO",
+		75: "ERROR_REASON_CONFIRMATION_REQUIRED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                 0,
@@ -339,6 +342,7 @@ var (
 		"ERROR_REASON_LOCK_LOST":                   72,
 		"ERROR_REASON_TOPIC_PROTECTED":             73,
 		"ERROR_REASON_NOTHING_TO_UNDO":             74,
+		"ERROR_REASON_CONFIRMATION_REQUIRED":       75,
 	}
 )
 
@@ -453,7 +457,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\x9c\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xc4\x14\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -530,7 +534,8 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\x1cERROR_REASON_ALREADY_SETTLED\x10G\x12\x1a\n" +
 	"\x16ERROR_REASON_LOCK_LOST\x10H\x12 \n" +
 	"\x1cERROR_REASON_TOPIC_PROTECTED\x10I\x12 \n" +
-	"\x1cERROR_REASON_NOTHING_TO_UNDO\x10JBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\x1cERROR_REASON_NOTHING_TO_UNDO\x10J\x12&\n" +
+	"\"ERROR_REASON_CONFIRMATION_REQUIRED\x10KBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

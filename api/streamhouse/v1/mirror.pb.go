@@ -30,7 +30,8 @@ type MirrorSpec struct {
 	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
 	// The topics to copy, including those that are created later. At least one pattern is required.
 	Topics []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
-	// The consumer groups whose offsets are copied.
+	// The consumer groups whose offsets are copied. From feature level 20, an empty list selects every group that has offsets
+	// in a selected topic.
 	Groups []string `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Copies the ACLs on topics, consumer groups and transactional IDs.
 	Acls bool `protobuf:"varint,5,opt,name=acls,proto3" json:"acls,omitempty"`
@@ -53,7 +54,9 @@ type MirrorSpec struct {
 	MapCommonNames bool `protobuf:"varint,13,opt,name=map_common_names,json=mapCommonNames,proto3" json:"map_common_names,omitempty"`
 	// Maps principals of the source, such as User:CN=shop,O=Example, to users here. It takes precedence over
 	// map_common_names, and requires acls.
-	Principals    map[string]string `protobuf:"bytes,14,rep,name=principals,proto3" json:"principals,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Principals map[string]string `protobuf:"bytes,14,rep,name=principals,proto3" json:"principals,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// With keep, the consumer groups that may be taken over before their topics are promoted. It requires feature level 20.
+	AllowTakeover []string `protobuf:"bytes,15,rep,name=allow_takeover,json=allowTakeover,proto3" json:"allow_takeover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +185,13 @@ func (x *MirrorSpec) GetMapCommonNames() bool {
 func (x *MirrorSpec) GetPrincipals() map[string]string {
 	if x != nil {
 		return x.Principals
+	}
+	return nil
+}
+
+func (x *MirrorSpec) GetAllowTakeover() []string {
+	if x != nil {
+		return x.AllowTakeover
 	}
 	return nil
 }
@@ -2018,7 +2028,7 @@ var File_streamhouse_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1bstreamhouse/v1/mirror.proto\x12\x0estreamhouse.v1\"\xa8\x04\n" +
+	"\x1bstreamhouse/v1/mirror.proto\x12\x0estreamhouse.v1\"\xcf\x04\n" +
 	"\n" +
 	"MirrorSpec\x12\x16\n" +
 	"\x06source\x18\x01 \x03(\tR\x06source\x12\x16\n" +
@@ -2038,7 +2048,8 @@ const file_streamhouse_v1_mirror_proto_rawDesc = "" +
 	"\x10map_common_names\x18\r \x01(\bR\x0emapCommonNames\x12J\n" +
 	"\n" +
 	"principals\x18\x0e \x03(\v2*.streamhouse.v1.MirrorSpec.PrincipalsEntryR\n" +
-	"principals\x1a=\n" +
+	"principals\x12%\n" +
+	"\x0eallow_takeover\x18\x0f \x03(\tR\rallowTakeover\x1a=\n" +
 	"\x0fPrincipalsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x03\n" +

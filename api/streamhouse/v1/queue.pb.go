@@ -2334,10 +2334,10 @@ type RedriveQueueRequest struct {
 	// Covers the letters whose jobs cannot be delivered now, and counts them as skipped. Otherwise they keep waiting for a
 	// later redrive. The letters stay in their topic either way.
 	SkipUndeliverable bool `protobuf:"varint,3,opt,name=skip_undeliverable,json=skipUndeliverable,proto3" json:"skip_undeliverable,omitempty"`
-	// Fails with the cause if a letter must keep waiting. The letters of a deleted topic then wait too if they have copies.
+	// Has no effect, because every redrive fails if a letter must keep waiting. Release 0.6.0 does so only with this field.
 	Strict bool `protobuf:"varint,4,opt,name=strict,proto3" json:"strict,omitempty"`
-	// Delivers the copy in a letter that lacks the headers and the timestamp of its job, if the original is gone. Apache Kafka
-	// and release 0.4.0 write such letters.
+	// Delivers a job although its due time is malformed, or although only a copy without its headers and its timestamp is
+	// left. Apache Kafka and release 0.4.0 write such copies.
 	AllowIncomplete bool `protobuf:"varint,5,opt,name=allow_incomplete,json=allowIncomplete,proto3" json:"allow_incomplete,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2413,8 +2413,7 @@ type RedriveQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Letters whose jobs will be delivered again.
 	Requeued int64 `protobuf:"varint,1,opt,name=requeued,proto3" json:"requeued,omitempty"`
-	// Letters of other queues, duplicates, records that are not letters, the letters that skip_undeliverable covers, and
-	// the waiting letters that do not count as deleted.
+	// Duplicate letters, and those that skip_undeliverable covers.
 	Skipped int64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Letters whose jobs were not delivered, because the originals have been deleted and no copy could take their place.
 	Deleted int64 `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
@@ -2422,10 +2421,8 @@ type RedriveQueueResponse struct {
 	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// How many of the requeued jobs were written to their topics again, from the copies in their letters.
 	Copied int64 `protobuf:"varint,5,opt,name=copied,proto3" json:"copied,omitempty"`
-	// How many of the skipped and deleted letters keep waiting, so that a later redrive tries them again. Only the last
-	// response of a redrive counts them.
-	Waiting int64 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Why the first of those letters waits.
+	// Only release 0.6.0 sets this field and the next, for a request without strict.
+	Waiting       int64  `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	WaitingCause  string `protobuf:"bytes,7,opt,name=waiting_cause,json=waitingCause,proto3" json:"waiting_cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -51,7 +51,8 @@ type SecurityServiceClient interface {
 	CreateUser(ctx context.Context, in *CreateUserRequest, opts ...grpc.CallOption) (*CreateUserResponse, error)
 	// AlterUser changes whether a user is an administrator or is disabled.
 	AlterUser(ctx context.Context, in *AlterUserRequest, opts ...grpc.CallOption) (*AlterUserResponse, error)
-	// DeleteUser deletes a user with its credentials and quotas. The user's ACLs remain.
+	// DeleteUser deletes a user with its credentials, quotas and allow ACLs. Certificates and JWTs with the user's name
+	// are rejected until the user is created again.
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*DeleteUserResponse, error)
 	// ListUsers returns all users, sorted by name.
 	ListUsers(ctx context.Context, in *ListUsersRequest, opts ...grpc.CallOption) (*ListUsersResponse, error)
@@ -226,7 +227,8 @@ type SecurityServiceServer interface {
 	CreateUser(context.Context, *CreateUserRequest) (*CreateUserResponse, error)
 	// AlterUser changes whether a user is an administrator or is disabled.
 	AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error)
-	// DeleteUser deletes a user with its credentials and quotas. The user's ACLs remain.
+	// DeleteUser deletes a user with its credentials, quotas and allow ACLs. Certificates and JWTs with the user's name
+	// are rejected until the user is created again.
 	DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error)
 	// ListUsers returns all users, sorted by name.
 	ListUsers(context.Context, *ListUsersRequest) (*ListUsersResponse, error)

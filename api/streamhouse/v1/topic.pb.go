@@ -900,8 +900,11 @@ type AlterTopicRequest struct {
 	// deletes the older values of each key. The request fails with FEATURE_LEVEL_TOO_LOW below that level, and with
 	// INVALID_FIELD if the topic's cleanup.policy does not include "compact".
 	EnableCompaction bool `protobuf:"varint,5,opt,name=enable_compaction,json=enableCompaction,proto3" json:"enable_compaction,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Accepts that the change can delete records, as a lower retention or the start of compaction does. Without it, such a
+	// change of a topic that has records fails with CONFIRMATION_REQUIRED, whose message describes the effect.
+	Confirm       bool `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AlterTopicRequest) Reset() {
@@ -965,6 +968,13 @@ func (x *AlterTopicRequest) GetPartitions() int32 {
 func (x *AlterTopicRequest) GetEnableCompaction() bool {
 	if x != nil {
 		return x.EnableCompaction
+	}
+	return false
+}
+
+func (x *AlterTopicRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
 	}
 	return false
 }
@@ -1327,7 +1337,7 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
 	"\v_size_bytesB\x0f\n" +
-	"\r_bucket_bytes\"\xa6\x02\n" +
+	"\r_bucket_bytes\"\xc0\x02\n" +
 	"\x11AlterTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12O\n" +
 	"\n" +
@@ -1336,7 +1346,8 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x04 \x01(\x05R\n" +
 	"partitions\x12+\n" +
-	"\x11enable_compaction\x18\x05 \x01(\bR\x10enableCompaction\x1a<\n" +
+	"\x11enable_compaction\x18\x05 \x01(\bR\x10enableCompaction\x12\x18\n" +
+	"\aconfirm\x18\x06 \x01(\bR\aconfirm\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +

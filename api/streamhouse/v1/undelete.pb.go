@@ -274,7 +274,9 @@ type UndeleteTopicRequest struct {
 	// Settings to change in the same step, such as a retention.ms that keeps the restored records.
 	SetConfig map[string]string `protobuf:"bytes,5,rep,name=set_config,json=setConfig,proto3" json:"set_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// True returns the response or the error, but changes nothing.
-	ValidateOnly  bool `protobuf:"varint,6,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,6,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Accepts that set_config can delete records, as in AlterTopicRequest.
+	Confirm       bool `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -347,6 +349,13 @@ func (x *UndeleteTopicRequest) GetSetConfig() map[string]string {
 func (x *UndeleteTopicRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *UndeleteTopicRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
 	}
 	return false
 }
@@ -677,7 +686,7 @@ const file_streamhouse_v1_undelete_proto_rawDesc = "" +
 	"\x06topics\x18\x01 \x03(\v2\x1c.streamhouse.v1.DeletedTopicR\x06topics\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x05R\x05total\x12,\n" +
 	"\x12undelete_window_ms\x18\x03 \x01(\x03R\x10undeleteWindowMs\x12\x1a\n" +
-	"\boutdated\x18\x04 \x01(\bR\boutdated\"\xa6\x02\n" +
+	"\boutdated\x18\x04 \x01(\bR\boutdated\"\xc0\x02\n" +
 	"\x14UndeleteTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x19\n" +
@@ -685,7 +694,8 @@ const file_streamhouse_v1_undelete_proto_rawDesc = "" +
 	"\areplace\x18\x04 \x01(\bR\areplace\x12R\n" +
 	"\n" +
 	"set_config\x18\x05 \x03(\v23.streamhouse.v1.UndeleteTopicRequest.SetConfigEntryR\tsetConfig\x12#\n" +
-	"\rvalidate_only\x18\x06 \x01(\bR\fvalidateOnly\x1a<\n" +
+	"\rvalidate_only\x18\x06 \x01(\bR\fvalidateOnly\x12\x18\n" +
+	"\aconfirm\x18\a \x01(\bR\aconfirm\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcd\x02\n" +

@@ -54,10 +54,7 @@ test("the command of the empty page creates a mirror, whose topics are read-only
   await expect.poll(() => sourceApi("GET", "/groups")).toMatchObject({ groups: [{ state: "stable" }] });
   const command = await page.getByRole("code").filter({ hasText: "mirror create" }).innerText();
   await shell(
-    command
-      .replace("HOST:9092", kafka)
-      .replace("--groups '.*'", `--groups '${group}'`)
-      .replace("--dry-run", "--keep --acls --interval 200ms"),
+    command.replace("HOST:9092", kafka).replace("--dry-run", `--groups '${group}' --keep --acls --interval 200ms`),
   );
   startConsumer(nodes.n1.grpc);
   await awaitStatus("", { mirror: { topics: 52, progress: { lag_records: 0 } } });

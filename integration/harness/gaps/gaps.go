@@ -97,7 +97,8 @@ func Create(tb testing.TB, c *harness.Cluster, kafkaAddr, name string, codecName
 		}
 		c.WaitUploaded(name, timeout)
 	}
-	_, err := client.NewAdmin(c.Client(client.Config{})).AlterTopic(tb.Context(), name, client.TopicChange{Set: map[string]string{"cleanup.policy": "compact"}})
+	change := client.TopicChange{Set: map[string]string{"cleanup.policy": "compact"}, Confirm: true}
+	_, err := client.NewAdmin(c.Client(client.Config{})).AlterTopic(tb.Context(), name, change)
 	require.NoError(tb, err)
 	return tp
 }

@@ -10,7 +10,7 @@ import org.apache.kafka.streams.state.BuiltInDslStoreSuppliers;
 /**
  * A Kafka Streams application with exactly-once processing, a repartition topic and a changelog. For each record of
  * "counter-input", it writes to "counter-output" how many records of that key it has seen, and the value. The arguments are the
- * bootstrap servers and the state directory.
+ * bootstrap servers, the state directory, and "memory" or "persistent" for the kind of store.
  */
 public class Counter {
   public static void main(String[] args) {
@@ -27,7 +27,9 @@ public class Counter {
         "state.dir", args[1],
         "application.id", "counter",
         "processing.guarantee", StreamsConfig.EXACTLY_ONCE_V2,
-        "dsl.store.suppliers.class", BuiltInDslStoreSuppliers.InMemoryDslStoreSuppliers.class,
+        "dsl.store.suppliers.class", args[2].equals("persistent")
+            ? BuiltInDslStoreSuppliers.RocksDBDslStoreSuppliers.class
+            : BuiltInDslStoreSuppliers.InMemoryDslStoreSuppliers.class,
         "statestore.cache.max.bytes", 0, // A cache would combine the outputs of a key.
         "repartition.purge.interval.ms", 1000, // The test waits for a purge.
         "default.key.serde", Serdes.StringSerde.class,

@@ -65,6 +65,7 @@ func (h *History) CleanedLog(p Partition) *CleanedLog {
 // Append is a write of one batch to a CleanedLog, including its retries.
 type Append struct {
 	span
+	partition  Partition
 	base, next int64
 	durable    bool
 	ackedBase  int64
@@ -78,7 +79,7 @@ func (l *CleanedLog) Append(durable bool, records ...KeyedRecord) *Append {
 	l.h.mu.Lock()
 	defer l.h.mu.Unlock()
 	base := int64(len(l.records))
-	op := &Append{span: l.h.beginLocked(), base: base, next: base + int64(len(records)), durable: durable}
+	op := &Append{span: l.h.beginLocked(), partition: l.partition, base: base, next: base + int64(len(records)), durable: durable}
 	for i, r := range records {
 		r.Offset = base + int64(i)
 		l.records = append(l.records, writtenRecord{r, op})
@@ -91,11 +92,13 @@ func (l *CleanedLog) Append(durable bool, records ...KeyedRecord) *Append {
 func (a *Append) Uploaded(end int64) {
 	a.h.mu.Lock()
 	defer a.h.mu.Unlock()
-	a.missing = max(a.next-end, 0)
+	a.missing = max(a.next-a.h.withoutGapsLocked(a.partition, end), 0)
 }
 
 // OK records that the write was acknowledged, with consecutive offsets starting at base.
-func (a *Append) OK(base int64) { a.finish(succeeded, nil, func() { a.ackedBase = base }) }
+func (a *Append) OK(base int64) {
+	a.finish(succeeded, nil, func() { a.ackedBase = a.h.recordOffsetLocked(a.partition, base) })
+}
 
 // SuspendCompaction records that a change of the cleanup policy has turned compaction off. Call resume before the first
 // attempt to turn it on again.
@@ -132,10 +135,11 @@ func (p *Page) IsLast() bool { return p.Next >= p.HighWatermark }
 
 // Scan is a consumer that reads a CleanedLog from its start, possibly through several nodes.
 type Scan struct {
-	h     *History
-	begin int64
-	final bool
-	pages []receivedPage
+	h         *History
+	partition Partition
+	begin     int64
+	final     bool
+	pages     []receivedPage
 }
 
 type receivedPage struct {
@@ -154,7 +158,7 @@ func (l *CleanedLog) FinalScan() *Scan { return l.scan(true) }
 func (l *CleanedLog) scan(final bool) *Scan {
 	l.h.mu.Lock()
 	defer l.h.mu.Unlock()
-	s := &Scan{h: l.h, begin: l.h.tickLocked(), final: final}
+	s := &Scan{h: l.h, partition: l.partition, begin: l.h.tickLocked(), final: final}
 	l.scans = append(l.scans, s)
 	return s
 }
@@ -163,5 +167,12 @@ func (l *CleanedLog) scan(final bool) *Scan {
 func (s *Scan) Received(p Page) {
 	s.h.mu.Lock()
 	defer s.h.mu.Unlock()
+	for _, offset := range []*int64{&p.From, &p.Next, &p.LogStart, &p.HighWatermark} {
+		*offset = s.h.withoutGapsLocked(s.partition, *offset)
+	}
+	p.Records = slices.Clone(p.Records)
+	for i := range p.Records {
+		p.Records[i].Offset = s.h.recordOffsetLocked(s.partition, p.Records[i].Offset)
+	}
 	s.pages = append(s.pages, receivedPage{p, s.h.tickLocked()})
 }

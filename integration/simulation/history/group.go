@@ -18,7 +18,7 @@ type Commit struct {
 func (h *History) Commit(group, member string, p Partition, offset int64) *Commit {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	c := &Commit{span: h.beginLocked(), group: group, member: member, partition: p, offset: offset}
+	c := &Commit{span: h.beginLocked(), group: group, member: member, partition: p, offset: h.withoutGapsLocked(p, offset)}
 	h.commits = append(h.commits, c)
 	return c
 }
@@ -46,7 +46,9 @@ func (h *History) Committed(group, node string, p Partition) *Fetch {
 }
 
 // OK records the returned offset, which is -1 if nothing is committed.
-func (f *Fetch) OK(offset int64) { f.finish(succeeded, nil, func() { f.offset = offset }) }
+func (f *Fetch) OK(offset int64) {
+	f.finish(succeeded, nil, func() { f.offset = f.h.withoutGapsLocked(f.partition, offset) })
+}
 
 type processing struct {
 	at        int64
@@ -60,7 +62,7 @@ type processing struct {
 func (h *History) Processed(group string, p Partition, records []Record) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.processed = append(h.processed, processing{h.tickLocked(), group, p, records})
+	h.processed = append(h.processed, processing{h.tickLocked(), group, p, h.recordsLocked(p, records)})
 }
 
 type ownership struct {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // Partition identifies a partition. A recreated topic is a different topic, so give each incarnation its own name, for
@@ -57,6 +59,10 @@ type History struct {
 	recovery          *Recovery // set if the history ends with a recovery
 	recoveredAt       int64     // the event of the recovery with which the history begins, or 0
 	removedTombstones int       // found by the last Check
+
+	// gaps holds the offset gaps of earlier recoveries.
+	gaps      map[Partition]offsetset.Set
+	misplaced []misplacedRecord
 
 	txns transactionLog
 
@@ -144,7 +150,9 @@ func (h *History) Produce(producer string, p Partition, values ...string) *Produ
 }
 
 // OK records that the write was acknowledged, with consecutive offsets starting at base.
-func (p *Produce) OK(base int64) { p.finish(succeeded, nil, func() { p.base = base }) }
+func (p *Produce) OK(base int64) {
+	p.finish(succeeded, nil, func() { p.base = p.h.recordOffsetLocked(p.partition, base) })
+}
 
 // OKWithoutOffsets records that the write was acknowledged without offsets.
 func (p *Produce) OKWithoutOffsets() { p.finish(succeeded, nil, nil) }
@@ -163,7 +171,7 @@ type Read struct {
 func (h *History) Read(node string, p Partition, from int64) *Read {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := &Read{span: h.beginLocked(), node: node, partition: p, from: from, watermark: -1}
+	r := &Read{span: h.beginLocked(), node: node, partition: p, from: h.withoutGapsLocked(p, from), watermark: -1}
 	h.reads = append(h.reads, r)
 	return r
 }
@@ -171,9 +179,9 @@ func (h *History) Read(node string, p Partition, from int64) *Read {
 // OK records the response. highWatermark is -1 if the response did not include it.
 func (r *Read) OK(highWatermark int64, records []Record) {
 	r.finish(succeeded, nil, func() {
-		r.records, r.watermark = records, highWatermark
+		r.records, r.watermark = r.h.recordsLocked(r.partition, records), r.h.withoutGapsLocked(r.partition, highWatermark)
 		if highWatermark >= 0 {
-			r.h.watermarks = append(r.h.watermarks, watermark{r.span, r.node, r.partition, highWatermark, false})
+			r.h.watermarks = append(r.h.watermarks, watermark{r.span, r.node, r.partition, r.watermark, false})
 		}
 	})
 }
@@ -191,7 +199,8 @@ type readBack struct {
 func (h *History) ReadBack(node string, p Partition, logStart, highWatermark int64, records []Record) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.readBacks = append(h.readBacks, readBack{h.tickLocked(), node, p, logStart, highWatermark, records})
+	from, to := h.withoutGapsLocked(p, logStart), h.withoutGapsLocked(p, highWatermark)
+	h.readBacks = append(h.readBacks, readBack{h.tickLocked(), node, p, from, to, h.recordsLocked(p, records)})
 }
 
 type watermark struct {
@@ -229,7 +238,7 @@ func (h *History) HighWatermark(node string, p Partition) *HighWatermark {
 // OK records the response.
 func (w *HighWatermark) OK(offset int64) {
 	w.finish(succeeded, nil, func() {
-		w.h.watermarks = append(w.h.watermarks, watermark{w.span, w.node, w.partition, offset, true})
+		w.h.watermarks = append(w.h.watermarks, watermark{w.span, w.node, w.partition, w.h.withoutGapsLocked(w.partition, offset), true})
 	})
 }
 

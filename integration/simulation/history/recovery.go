@@ -3,6 +3,8 @@ package history
 import (
 	"errors"
 	"slices"
+
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 var errNotRecovered = errors.New("the record was lost in a recovery")
@@ -13,14 +15,17 @@ type Recovery struct {
 	Uploaded map[Partition]int64
 	// Ends is the offset at which each recovered partition ends.
 	Ends map[Partition]int64
+	// Gaps holds the offset gaps of each partition, including those of earlier recoveries. It is nil if the recovery
+	// leaves none.
+	Gaps map[Partition]offsetset.Set
 }
 
 // Recover ends the history with a recovery, and returns the history of the recovered cluster. All operations must have
 // ended or been abandoned. Both histories must be checked.
 //
-// A recovery reuses offsets and Raft terms, and rewinds committed offsets and topic changes, so one history cannot span
-// it. The new history inherits only the writes. Those below the recovered end must stay readable, and the others must not
-// reappear.
+// A recovery loses records, reuses Raft terms, and rewinds committed offsets and topic changes, so one history cannot
+// span it. The new history inherits only the writes. Those below the recovered end must stay readable, and the others
+// must not reappear.
 func (h *History) Recover(r Recovery) *History {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -29,6 +34,8 @@ func (h *History) Recover(r Recovery) *History {
 	next := New()
 	next.Lease, next.LinearizeTimeout, next.UnlistedLimit = h.Lease, h.LinearizeTimeout, h.UnlistedLimit
 	next.start, next.times = h.start, slices.Clone(h.times)
+	next.gaps = r.Gaps
+	ends := h.endsWithoutGapsLocked(r.Ends)
 
 	logs := (&checker{h: h, counts: make(map[violationKey]int)}).logs() // Check reports the violations.
 	for _, old := range h.produces {
@@ -41,7 +48,7 @@ func (h *History) Recover(r Recovery) *History {
 		case op.outcome == failed:
 		case op.base < 0:
 			op.outcome = unknown
-		case op.base >= r.Ends[op.partition]:
+		case op.base >= ends[op.partition]:
 			op.outcome, op.base, op.end, op.err = failed, -1, at, errNotRecovered
 		case op.outcome != succeeded:
 			op.outcome, op.end = succeeded, at
@@ -50,8 +57,8 @@ func (h *History) Recover(r Recovery) *History {
 	}
 	for p, old := range h.cleaned {
 		l := &CleanedLog{h: next, partition: p, cleanup: old.cleanup}
-		l.records = slices.Clone(old.records[:min(r.Ends[p], int64(len(old.records)))])
-		l.appends = slices.DeleteFunc(slices.Clone(old.appends), func(op *Append) bool { return op.base >= r.Ends[p] })
+		l.records = slices.Clone(old.records[:min(ends[p], int64(len(old.records)))])
+		l.appends = slices.DeleteFunc(slices.Clone(old.appends), func(op *Append) bool { return op.base >= ends[p] })
 		next.cleaned[p] = l
 	}
 	next.epochs = slices.Clone(h.epochs)
@@ -73,7 +80,7 @@ func (c *checker) checkRecovery() {
 	}
 	for _, p := range sortedPartitions(c.h.cleaned) {
 		for _, op := range c.h.cleaned[p].appends {
-			if op.durable && op.outcome == succeeded && op.next > r.Ends[p] {
+			if op.durable && op.outcome == succeeded && op.next > c.h.withoutGapsLocked(p, r.Ends[p]) {
 				c.report(Lost, p, "offset %d was acknowledged as durable at %s, but the recovered partition ends at %d", op.next-1, c.h.timeOf(op.end), r.Ends[p])
 			}
 		}

@@ -58,6 +58,9 @@ func newTransactionChecker(base *checker) *transactionChecker {
 				c.report(Reordered, r.partition, "%s got offset %d after %d at %s", r.reader, rec.Offset, previous, c.h.timeOf(r.end))
 			}
 			previous = rec.Offset
+			if c.h.gaps[r.partition].Skip(rec.Offset) > rec.Offset {
+				c.report(Reused, r.partition, "%s got %q at offset %d, which is in an offset gap", r.reader, rec.Value, rec.Offset)
+			}
 			at := position{r.partition, rec.Offset}
 			if other, ok := values[at]; ok && other != rec.Value {
 				c.report(Changed, r.partition, "offset %d held %q, but %s got %q at %s", rec.Offset, other, r.reader, rec.Value, c.h.timeOf(r.end))

@@ -14,6 +14,7 @@ const (
 	Torn               Kind = "TORN"                // only part of a value, a batch or a transaction is stored
 	Gap                Kind = "GAP"                 // an offset has no record
 	Changed            Kind = "CHANGED"             // an offset has two different records
+	Reused             Kind = "REUSED"              // the offset of a lost record is assigned again
 	WatermarkDecreased Kind = "WATERMARK DECREASED" // the high watermark decreased
 	Uncommitted        Kind = "UNCOMMITTED"         // a response has a record at or above its own high watermark
 	TwoOwners          Kind = "TWO OWNERS"          // two members of a group own the same partition
@@ -105,6 +106,7 @@ func (h *History) Check() []Violation {
 	c.checkCleanedLogs()
 	c.checkObjects()
 	c.checkRecovery()
+	c.checkOffsetGaps()
 	c.checkWatermarks()
 	c.checkOwnership()
 	c.checkCommits()

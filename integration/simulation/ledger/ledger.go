@@ -1,7 +1,7 @@
 // Package ledger runs a queue whose topics have a short retention, get more partitions and are recreated, and checks that every
 // acknowledged job is accounted for. The simulation and the combined fault test share it.
 //
-// Jobs are identified by their values, because offsets are reused after a recreation or a recovery, and because a redrive may
+// Jobs are identified by their values, because offsets are reused after a recreation, and because a redrive may
 // write a copy.
 package ledger
 
@@ -111,7 +111,7 @@ func (l *Ledger) Create(ctx context.Context) error {
 		}
 	}
 	config := map[string]string{
-		groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.DelayEnable: "true",
+		groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.DelayEnable: "true", groupconfig.BackoffMs: "0",
 		groupconfig.DeadLetterTopic: LettersTopic, groupconfig.DeadLetterCopy: "true",
 	}
 	if l.cfg.Ordered {
@@ -271,7 +271,7 @@ func (l *Ledger) Grow(ctx context.Context, partitions int32) error {
 func (l *Ledger) Redrive(ctx context.Context) error {
 	l.update(func() { l.redrivenEarly = l.redrivenEarly || !l.finishing })
 	n := l.anyNode()
-	for req := (&streamhousev1.RedriveQueueRequest{Name: Queue, Strict: true}); ; {
+	for req := (&streamhousev1.RedriveQueueRequest{Name: Queue}); ; {
 		resp, err := n.RedriveQueue(ctx, req)
 		if l.cfg.Logf("redrive: %v, %v", resp, err); err != nil {
 			return err

@@ -123,7 +123,7 @@ func (w *Workload) Create(ctx context.Context) error {
 			return fmt.Errorf("create topic %s: %w", name, err)
 		}
 	}
-	config := map[string]string{groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000"}
+	config := map[string]string{groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.BackoffMs: "0"}
 	if w.cfg.Transactions {
 		config[groupconfig.IsolationLevel] = "read_committed"
 	}

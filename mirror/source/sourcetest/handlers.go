@@ -97,6 +97,8 @@ func (s *Server) describeTopic(req kmsg.MetadataRequestTopic) kmsg.MetadataRespo
 	return res
 }
 
+func listNoGroups(*kmsg.ListGroupsRequest) kmsg.Response { return kmsg.NewPtrListGroupsResponse() }
+
 func findCoordinator(req *kmsg.FindCoordinatorRequest) kmsg.Response {
 	res := &kmsg.FindCoordinatorResponse{Host: host, Port: port}
 	for _, key := range req.CoordinatorKeys {

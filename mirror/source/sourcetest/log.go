@@ -51,6 +51,13 @@ func (l *Log) Finish(producerID, first int64, commit bool) {
 	l.Append(record.NewMarker(producerID, 0, commit, 1))
 }
 
+// SkipGap appends an offset gap, as a recovery from the bucket does.
+func (l *Log) SkipGap(offsets int64) {
+	filler := record.NewGapFiller(l.End, l.End+offsets)
+	l.End = filler.BaseOffset()
+	l.Append(filler)
+}
+
 // Remove removes the batches that begin in a range of offsets, as compaction does.
 func (l *Log) Remove(from, to int64) {
 	l.Batches = slices.DeleteFunc(l.Batches, func(b record.Batch) bool { return from <= b.BaseOffset() && b.BaseOffset() < to })

@@ -52,6 +52,7 @@ func New(tb testing.TB) *Server {
 	s.handlers = map[kmsg.Key]Handler{
 		kmsg.ApiVersions: builtIn(s, s.apiVersions), kmsg.Metadata: builtIn(s, s.metadata), kmsg.FindCoordinator: builtIn(s, findCoordinator),
 		kmsg.ListOffsets: builtIn(s, s.listOffsets), kmsg.DescribeConfigs: builtIn(s, s.describeConfigs),
+		kmsg.ListGroups: builtIn(s, listNoGroups),
 	}
 	tb.Cleanup(func() {
 		s.SetDown(true)

@@ -38,7 +38,10 @@ type ChangeAccess struct {
 	AddAcls      []*Acl   `protobuf:"bytes,8,rep,name=add_acls,json=addAcls,proto3" json:"add_acls,omitempty"`
 	SetQuotas    []*Quota `protobuf:"bytes,9,rep,name=set_quotas,json=setQuotas,proto3" json:"set_quotas,omitempty"`
 	// "off", "observe" or "enforce", or empty to keep the current mode.
-	Mode          string `protobuf:"bytes,10,opt,name=mode,proto3" json:"mode,omitempty"`
+	Mode string `protobuf:"bytes,10,opt,name=mode,proto3" json:"mode,omitempty"`
+	// The names of deleted users, oldest first, whose certificates and JWTs are rejected until the user is created again.
+	// It requires feature level 20.
+	BanUsers      []string `protobuf:"bytes,11,rep,name=ban_users,json=banUsers,proto3" json:"ban_users,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +144,13 @@ func (x *ChangeAccess) GetMode() string {
 		return x.Mode
 	}
 	return ""
+}
+
+func (x *ChangeAccess) GetBanUsers() []string {
+	if x != nil {
+		return x.BanUsers
+	}
+	return nil
 }
 
 // PutUser creates or updates a user. An absent field keeps its current value.
@@ -555,7 +565,7 @@ var File_streamhouse_meta_v1_access_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_access_proto_rawDesc = "" +
 	"\n" +
-	" streamhouse/meta/v1/access.proto\x12\x13streamhouse.meta.v1\"\xeb\x03\n" +
+	" streamhouse/meta/v1/access.proto\x12\x13streamhouse.meta.v1\"\x88\x04\n" +
 	"\fChangeAccess\x12!\n" +
 	"\funless_admin\x18\x01 \x01(\bR\vunlessAdmin\x129\n" +
 	"\tput_users\x18\x02 \x03(\v2\x1c.streamhouse.meta.v1.PutUserR\bputUsers\x12!\n" +
@@ -570,7 +580,8 @@ const file_streamhouse_meta_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"set_quotas\x18\t \x03(\v2\x1a.streamhouse.meta.v1.QuotaR\tsetQuotas\x12\x12\n" +
 	"\x04mode\x18\n" +
-	" \x01(\tR\x04mode\"\xb0\x01\n" +
+	" \x01(\tR\x04mode\x12\x1b\n" +
+	"\tban_users\x18\v \x03(\tR\bbanUsers\"\xb0\x01\n" +
 	"\aPutUser\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05admin\x18\x02 \x01(\bH\x00R\x05admin\x88\x01\x01\x12\x1f\n" +

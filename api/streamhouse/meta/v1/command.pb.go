@@ -1591,8 +1591,10 @@ type AlterTopic struct {
 	// If not 0, the command is rejected unless the topic's settings have this checksum, or the command does not change
 	// them. It is ignored below feature level 13.
 	ConfigChecksum uint64 `protobuf:"fixed64,6,opt,name=config_checksum,json=configChecksum,proto3" json:"config_checksum,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The proposer's time. It is ignored below feature level 20.
+	TimeMs        int64 `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AlterTopic) Reset() {
@@ -1663,6 +1665,13 @@ func (x *AlterTopic) GetEnableCompaction() bool {
 func (x *AlterTopic) GetConfigChecksum() uint64 {
 	if x != nil {
 		return x.ConfigChecksum
+	}
+	return 0
+}
+
+func (x *AlterTopic) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
 	}
 	return 0
 }
@@ -3041,7 +3050,7 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x02\n" +
 	"\n" +
 	"AlterTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12M\n" +
@@ -3052,7 +3061,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"partitions\x18\x04 \x01(\rR\n" +
 	"partitions\x12+\n" +
 	"\x11enable_compaction\x18\x05 \x01(\bR\x10enableCompaction\x12'\n" +
-	"\x0fconfig_checksum\x18\x06 \x01(\x06R\x0econfigChecksum\x1a<\n" +
+	"\x0fconfig_checksum\x18\x06 \x01(\x06R\x0econfigChecksum\x12\x17\n" +
+	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xab\x01\n" +

@@ -156,13 +156,15 @@ type MirrorSpec struct {
 	Keep              bool                   `protobuf:"varint,8,opt,name=keep,proto3" json:"keep,omitempty"`
 	IntervalMs        int64                  `protobuf:"varint,9,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
 	MaxBytesPerSecond int64                  `protobuf:"varint,10,opt,name=max_bytes_per_second,json=maxBytesPerSecond,proto3" json:"max_bytes_per_second,omitempty"`
-	// The remaining fields require feature level 17.
+	// The next four fields require feature level 17.
 	ExcludeTopics  []string          `protobuf:"bytes,11,rep,name=exclude_topics,json=excludeTopics,proto3" json:"exclude_topics,omitempty"`
 	ExcludeGroups  []string          `protobuf:"bytes,12,rep,name=exclude_groups,json=excludeGroups,proto3" json:"exclude_groups,omitempty"`
 	MapCommonNames bool              `protobuf:"varint,13,opt,name=map_common_names,json=mapCommonNames,proto3" json:"map_common_names,omitempty"`
 	Principals     map[string]string `protobuf:"bytes,14,rep,name=principals,proto3" json:"principals,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// This field requires feature level 20.
+	AllowTakeover []string `protobuf:"bytes,15,rep,name=allow_takeover,json=allowTakeover,proto3" json:"allow_takeover,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorSpec) Reset() {
@@ -289,6 +291,13 @@ func (x *MirrorSpec) GetMapCommonNames() bool {
 func (x *MirrorSpec) GetPrincipals() map[string]string {
 	if x != nil {
 		return x.Principals
+	}
+	return nil
+}
+
+func (x *MirrorSpec) GetAllowTakeover() []string {
+	if x != nil {
+		return x.AllowTakeover
 	}
 	return nil
 }
@@ -1580,7 +1589,12 @@ type ChangeMirror_Promote struct {
 	// Takes over all consumer groups with the offsets that they have.
 	ReleaseGroups bool `protobuf:"varint,3,opt,name=release_groups,json=releaseGroups,proto3" json:"release_groups,omitempty"`
 	// Describes what the promotion could not copy.
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The number of offsets that each partition skips after its copy, or after its entry in source_ends if that is higher.
+	// Both fields are ignored below feature level 20.
+	OffsetGap int64 `protobuf:"varint,5,opt,name=offset_gap,json=offsetGap,proto3" json:"offset_gap,omitempty"`
+	// The last known ends at the source, by partition ID.
+	SourceEnds    map[uint64]int64 `protobuf:"bytes,6,rep,name=source_ends,json=sourceEnds,proto3" json:"source_ends,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1643,6 +1657,20 @@ func (x *ChangeMirror_Promote) GetMessage() string {
 	return ""
 }
 
+func (x *ChangeMirror_Promote) GetOffsetGap() int64 {
+	if x != nil {
+		return x.OffsetGap
+	}
+	return 0
+}
+
+func (x *ChangeMirror_Promote) GetSourceEnds() map[uint64]int64 {
+	if x != nil {
+		return x.SourceEnds
+	}
+	return nil
+}
+
 // SyncAcls adds and removes ACLs. An ACL that exists already does not become the mirror's, and only the mirror's ACLs
 // are removed.
 type ChangeMirror_SyncAcls struct {
@@ -1701,7 +1729,7 @@ var File_streamhouse_meta_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	" streamhouse/meta/v1/mirror.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\"\xad\x04\n" +
+	" streamhouse/meta/v1/mirror.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\"\xd4\x04\n" +
 	"\n" +
 	"MirrorSpec\x12\x16\n" +
 	"\x06source\x18\x01 \x03(\tR\x06source\x12\x16\n" +
@@ -1721,7 +1749,8 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x10map_common_names\x18\r \x01(\bR\x0emapCommonNames\x12O\n" +
 	"\n" +
 	"principals\x18\x0e \x03(\v2/.streamhouse.meta.v1.MirrorSpec.PrincipalsEntryR\n" +
-	"principals\x1a=\n" +
+	"principals\x12%\n" +
+	"\x0eallow_takeover\x18\x0f \x03(\tR\rallowTakeover\x1a=\n" +
 	"\x0fPrincipalsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x03\n" +
@@ -1764,7 +1793,7 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
 	"\x0fTrimLimitsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xae\x16\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xe8\x17\n" +
 	"\fChangeMirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x17\n" +
@@ -1843,13 +1872,20 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x0fCancelPromotion\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\x1a\x81\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x1a\xbb\x02\n" +
 	"\aPromote\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
 	"\x0erelease_groups\x18\x03 \x01(\bR\rreleaseGroups\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\x1ah\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1d\n" +
+	"\n" +
+	"offset_gap\x18\x05 \x01(\x03R\toffsetGap\x12Z\n" +
+	"\vsource_ends\x18\x06 \x03(\v29.streamhouse.meta.v1.ChangeMirror.Promote.SourceEndsEntryR\n" +
+	"sourceEnds\x1a=\n" +
+	"\x0fSourceEndsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1ah\n" +
 	"\bSyncAcls\x12*\n" +
 	"\x03add\x18\x01 \x03(\v2\x18.streamhouse.meta.v1.AclR\x03add\x120\n" +
 	"\x06remove\x18\x02 \x03(\v2\x18.streamhouse.meta.v1.AclR\x06removeB\b\n" +
@@ -1880,7 +1916,7 @@ func file_streamhouse_meta_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_streamhouse_meta_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_streamhouse_meta_v1_mirror_proto_goTypes = []any{
 	(MirrorPhase)(0),                     // 0: streamhouse.meta.v1.MirrorPhase
 	(MirrorFault)(0),                     // 1: streamhouse.meta.v1.MirrorFault
@@ -1910,12 +1946,13 @@ var file_streamhouse_meta_v1_mirror_proto_goTypes = []any{
 	nil,                                  // 25: streamhouse.meta.v1.ChangeMirror.Resume.SkipToEntry
 	nil,                                  // 26: streamhouse.meta.v1.ChangeMirror.AddTopic.ConfigEntry
 	nil,                                  // 27: streamhouse.meta.v1.ChangeMirror.SyncTopic.ConfigEntry
-	(*Acl)(nil),                          // 28: streamhouse.meta.v1.Acl
+	nil,                                  // 28: streamhouse.meta.v1.ChangeMirror.Promote.SourceEndsEntry
+	(*Acl)(nil),                          // 29: streamhouse.meta.v1.Acl
 }
 var file_streamhouse_meta_v1_mirror_proto_depIdxs = []int32{
 	6,  // 0: streamhouse.meta.v1.MirrorSpec.principals:type_name -> streamhouse.meta.v1.MirrorSpec.PrincipalsEntry
 	2,  // 1: streamhouse.meta.v1.MirrorItem.spec:type_name -> streamhouse.meta.v1.MirrorSpec
-	28, // 2: streamhouse.meta.v1.MirrorItem.acls:type_name -> streamhouse.meta.v1.Acl
+	29, // 2: streamhouse.meta.v1.MirrorItem.acls:type_name -> streamhouse.meta.v1.Acl
 	0,  // 3: streamhouse.meta.v1.TopicMirror.phase:type_name -> streamhouse.meta.v1.MirrorPhase
 	1,  // 4: streamhouse.meta.v1.TopicMirror.fault:type_name -> streamhouse.meta.v1.MirrorFault
 	7,  // 5: streamhouse.meta.v1.TopicMirror.skip_to:type_name -> streamhouse.meta.v1.TopicMirror.SkipToEntry
@@ -1943,13 +1980,14 @@ var file_streamhouse_meta_v1_mirror_proto_depIdxs = []int32{
 	26, // 27: streamhouse.meta.v1.ChangeMirror.AddTopic.config:type_name -> streamhouse.meta.v1.ChangeMirror.AddTopic.ConfigEntry
 	27, // 28: streamhouse.meta.v1.ChangeMirror.SyncTopic.config:type_name -> streamhouse.meta.v1.ChangeMirror.SyncTopic.ConfigEntry
 	1,  // 29: streamhouse.meta.v1.ChangeMirror.Stop.fault:type_name -> streamhouse.meta.v1.MirrorFault
-	28, // 30: streamhouse.meta.v1.ChangeMirror.SyncAcls.add:type_name -> streamhouse.meta.v1.Acl
-	28, // 31: streamhouse.meta.v1.ChangeMirror.SyncAcls.remove:type_name -> streamhouse.meta.v1.Acl
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	28, // 30: streamhouse.meta.v1.ChangeMirror.Promote.source_ends:type_name -> streamhouse.meta.v1.ChangeMirror.Promote.SourceEndsEntry
+	29, // 31: streamhouse.meta.v1.ChangeMirror.SyncAcls.add:type_name -> streamhouse.meta.v1.Acl
+	29, // 32: streamhouse.meta.v1.ChangeMirror.SyncAcls.remove:type_name -> streamhouse.meta.v1.Acl
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_mirror_proto_init() }
@@ -1981,7 +2019,7 @@ func file_streamhouse_meta_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_mirror_proto_rawDesc), len(file_streamhouse_meta_v1_mirror_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1323,7 +1323,9 @@ type TopicItem struct {
 	// Set if the topic is in the trash. This field and the next require feature level 19.
 	Deletion *TopicDeletion `protobuf:"bytes,9,opt,name=deletion,proto3" json:"deletion,omitempty"`
 	// The number that the topic's last restore took from the counter of partition IDs, or 0.
-	RestoreId     uint64 `protobuf:"varint,10,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	RestoreId uint64 `protobuf:"varint,10,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	// Set only in an automatic dead-letter topic. It requires feature level 20.
+	Erasure       *LetterErasure `protobuf:"bytes,11,opt,name=erasure,proto3" json:"erasure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1428,6 +1430,68 @@ func (x *TopicItem) GetRestoreId() uint64 {
 	return 0
 }
 
+func (x *TopicItem) GetErasure() *LetterErasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+// LetterErasure records the requests to delete records of a topic, which also apply to their automatic dead letters.
+type LetterErasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The highest offset to which a client has trimmed each partition, by its number.
+	Trimmed map[int32]int64 `protobuf:"bytes,1,rep,name=trimmed,proto3" json:"trimmed,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// When retention.ms or retention.bytes was last lowered, or 0.
+	LoweredMs     int64 `protobuf:"varint,2,opt,name=lowered_ms,json=loweredMs,proto3" json:"lowered_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LetterErasure) Reset() {
+	*x = LetterErasure{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LetterErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LetterErasure) ProtoMessage() {}
+
+func (x *LetterErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LetterErasure.ProtoReflect.Descriptor instead.
+func (*LetterErasure) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LetterErasure) GetTrimmed() map[int32]int64 {
+	if x != nil {
+		return x.Trimmed
+	}
+	return nil
+}
+
+func (x *LetterErasure) GetLoweredMs() int64 {
+	if x != nil {
+		return x.LoweredMs
+	}
+	return 0
+}
+
 // TopicDeletion describes a topic in the trash.
 type TopicDeletion struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1436,6 +1500,8 @@ type TopicDeletion struct {
 	DeletedBy string                 `protobuf:"bytes,3,opt,name=deleted_by,json=deletedBy,proto3" json:"deleted_by,omitempty"`
 	// The size of the topic's segments at the deletion.
 	SegmentBytes int64 `protobuf:"varint,4,opt,name=segment_bytes,json=segmentBytes,proto3" json:"segment_bytes,omitempty"`
+	// The UUID of the automatic dead-letter topic that was deleted with the topic. It requires feature level 20.
+	LettersUuid []byte `protobuf:"bytes,5,opt,name=letters_uuid,json=lettersUuid,proto3" json:"letters_uuid,omitempty"`
 	// No other topic has lost the name since. It is set only from feature level 20.
 	LastOfName    bool `protobuf:"varint,6,opt,name=last_of_name,json=lastOfName,proto3" json:"last_of_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1444,7 +1510,7 @@ type TopicDeletion struct {
 
 func (x *TopicDeletion) Reset() {
 	*x = TopicDeletion{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1456,7 +1522,7 @@ func (x *TopicDeletion) String() string {
 func (*TopicDeletion) ProtoMessage() {}
 
 func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1469,7 +1535,7 @@ func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicDeletion.ProtoReflect.Descriptor instead.
 func (*TopicDeletion) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TopicDeletion) GetDeletedMs() int64 {
@@ -1498,6 +1564,13 @@ func (x *TopicDeletion) GetSegmentBytes() int64 {
 		return x.SegmentBytes
 	}
 	return 0
+}
+
+func (x *TopicDeletion) GetLettersUuid() []byte {
+	if x != nil {
+		return x.LettersUuid
+	}
+	return nil
 }
 
 func (x *TopicDeletion) GetLastOfName() bool {
@@ -1533,14 +1606,16 @@ type PartitionItem struct {
 	// The end offset at the topic's promotion, or 0. It requires feature level 14.
 	PromotedEndOffset int64 `protobuf:"varint,16,opt,name=promoted_end_offset,json=promotedEndOffset,proto3" json:"promoted_end_offset,omitempty"`
 	// When the log start offset last advanced, if it is inside a page reference. It requires feature level 19.
-	TrimmedMs     int64 `protobuf:"varint,17,opt,name=trimmed_ms,json=trimmedMs,proto3" json:"trimmed_ms,omitempty"`
+	TrimmedMs int64 `protobuf:"varint,17,opt,name=trimmed_ms,json=trimmedMs,proto3" json:"trimmed_ms,omitempty"`
+	// The offsets that recoveries and forced promotions have skipped, as an encoded set. It requires feature level 20.
+	OffsetGaps    []byte `protobuf:"bytes,20,opt,name=offset_gaps,json=offsetGaps,proto3" json:"offset_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionItem) Reset() {
 	*x = PartitionItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1627,7 @@ func (x *PartitionItem) String() string {
 func (*PartitionItem) ProtoMessage() {}
 
 func (x *PartitionItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1640,7 @@ func (x *PartitionItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionItem.ProtoReflect.Descriptor instead.
 func (*PartitionItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PartitionItem) GetPartitionId() uint64 {
@@ -1687,6 +1762,13 @@ func (x *PartitionItem) GetTrimmedMs() int64 {
 	return 0
 }
 
+func (x *PartitionItem) GetOffsetGaps() []byte {
+	if x != nil {
+		return x.OffsetGaps
+	}
+	return nil
+}
+
 // SegmentRef is a SegmentEntry and the name of the object that contains it.
 type SegmentRef struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1701,7 +1783,7 @@ type SegmentRef struct {
 
 func (x *SegmentRef) Reset() {
 	*x = SegmentRef{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1795,7 @@ func (x *SegmentRef) String() string {
 func (*SegmentRef) ProtoMessage() {}
 
 func (x *SegmentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1808,7 @@ func (x *SegmentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentRef.ProtoReflect.Descriptor instead.
 func (*SegmentRef) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SegmentRef) GetObject() string {
@@ -1768,7 +1850,7 @@ type PageSummary struct {
 
 func (x *PageSummary) Reset() {
 	*x = PageSummary{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1862,7 @@ func (x *PageSummary) String() string {
 func (*PageSummary) ProtoMessage() {}
 
 func (x *PageSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1875,7 @@ func (x *PageSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageSummary.ProtoReflect.Descriptor instead.
 func (*PageSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PageSummary) GetSegments() int64 {
@@ -1851,7 +1933,7 @@ type ReleasedPageItem struct {
 
 func (x *ReleasedPageItem) Reset() {
 	*x = ReleasedPageItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1945,7 @@ func (x *ReleasedPageItem) String() string {
 func (*ReleasedPageItem) ProtoMessage() {}
 
 func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1958,7 @@ func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedPageItem.ProtoReflect.Descriptor instead.
 func (*ReleasedPageItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReleasedPageItem) GetReference() *SegmentRef {
@@ -1917,7 +1999,7 @@ type DeletedTopicItem struct {
 
 func (x *DeletedTopicItem) Reset() {
 	*x = DeletedTopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2011,7 @@ func (x *DeletedTopicItem) String() string {
 func (*DeletedTopicItem) ProtoMessage() {}
 
 func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2024,7 @@ func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicItem.ProtoReflect.Descriptor instead.
 func (*DeletedTopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeletedTopicItem) GetUuid() []byte {
@@ -1998,7 +2080,7 @@ type GroupConfigItem struct {
 
 func (x *GroupConfigItem) Reset() {
 	*x = GroupConfigItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2092,7 @@ func (x *GroupConfigItem) String() string {
 func (*GroupConfigItem) ProtoMessage() {}
 
 func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2105,7 @@ func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConfigItem.ProtoReflect.Descriptor instead.
 func (*GroupConfigItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupConfigItem) GetGroup() string {
@@ -2059,7 +2141,7 @@ type PlacementItem struct {
 
 func (x *PlacementItem) Reset() {
 	*x = PlacementItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2153,7 @@ func (x *PlacementItem) String() string {
 func (*PlacementItem) ProtoMessage() {}
 
 func (x *PlacementItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2166,7 @@ func (x *PlacementItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementItem.ProtoReflect.Descriptor instead.
 func (*PlacementItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PlacementItem) GetTopic() string {
@@ -2136,7 +2218,7 @@ type DroppedObjectItem struct {
 
 func (x *DroppedObjectItem) Reset() {
 	*x = DroppedObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2230,7 @@ func (x *DroppedObjectItem) String() string {
 func (*DroppedObjectItem) ProtoMessage() {}
 
 func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2243,7 @@ func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedObjectItem.ProtoReflect.Descriptor instead.
 func (*DroppedObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DroppedObjectItem) GetObject() string {
@@ -2208,7 +2290,7 @@ type ObjectItem struct {
 
 func (x *ObjectItem) Reset() {
 	*x = ObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2302,7 @@ func (x *ObjectItem) String() string {
 func (*ObjectItem) ProtoMessage() {}
 
 func (x *ObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2315,7 @@ func (x *ObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectItem.ProtoReflect.Descriptor instead.
 func (*ObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ObjectItem) GetObject() string {
@@ -2303,7 +2385,7 @@ type ObjectFooter struct {
 
 func (x *ObjectFooter) Reset() {
 	*x = ObjectFooter{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2397,7 @@ func (x *ObjectFooter) String() string {
 func (*ObjectFooter) ProtoMessage() {}
 
 func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2410,7 @@ func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFooter.ProtoReflect.Descriptor instead.
 func (*ObjectFooter) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ObjectFooter) GetVersion() uint32 {
@@ -2405,7 +2487,7 @@ type FooterSegment struct {
 
 func (x *FooterSegment) Reset() {
 	*x = FooterSegment{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2499,7 @@ func (x *FooterSegment) String() string {
 func (*FooterSegment) ProtoMessage() {}
 
 func (x *FooterSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2512,7 @@ func (x *FooterSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FooterSegment.ProtoReflect.Descriptor instead.
 func (*FooterSegment) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FooterSegment) GetEntry() *SegmentEntry {
@@ -2617,7 +2699,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1c.streamhouse.meta.v1.ReplicaR\breplicas\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12,\n" +
-	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xe4\x03\n" +
+	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xa2\x04\n" +
 	"\tTopicItem\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12B\n" +
@@ -2631,10 +2713,18 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\bdeletion\x18\t \x01(\v2\".streamhouse.meta.v1.TopicDeletionR\bdeletion\x12\x1d\n" +
 	"\n" +
 	"restore_id\x18\n" +
-	" \x01(\x04R\trestoreId\x1a9\n" +
+	" \x01(\x04R\trestoreId\x12<\n" +
+	"\aerasure\x18\v \x01(\v2\".streamhouse.meta.v1.LetterErasureR\aerasure\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x01\n" +
+	"\rLetterErasure\x12I\n" +
+	"\atrimmed\x18\x01 \x03(\v2/.streamhouse.meta.v1.LetterErasure.TrimmedEntryR\atrimmed\x12\x1d\n" +
+	"\n" +
+	"lowered_ms\x18\x02 \x01(\x03R\tloweredMs\x1a:\n" +
+	"\fTrimmedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd6\x01\n" +
 	"\rTopicDeletion\x12\x1d\n" +
 	"\n" +
 	"deleted_ms\x18\x01 \x01(\x03R\tdeletedMs\x12\x1d\n" +
@@ -2642,9 +2732,10 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\x12\x1d\n" +
 	"\n" +
 	"deleted_by\x18\x03 \x01(\tR\tdeletedBy\x12#\n" +
-	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\x12 \n" +
+	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\x12!\n" +
+	"\fletters_uuid\x18\x05 \x01(\fR\vlettersUuid\x12 \n" +
 	"\flast_of_name\x18\x06 \x01(\bR\n" +
-	"lastOfName\"\xa3\x05\n" +
+	"lastOfName\"\xc4\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -2665,7 +2756,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06pinned\x18\x0f \x01(\bR\x06pinned\x12.\n" +
 	"\x13promoted_end_offset\x18\x10 \x01(\x03R\x11promotedEndOffset\x12\x1d\n" +
 	"\n" +
-	"trimmed_ms\x18\x11 \x01(\x03R\ttrimmedMs\"\x93\x01\n" +
+	"trimmed_ms\x18\x11 \x01(\x03R\ttrimmedMs\x12\x1f\n" +
+	"\voffset_gaps\x18\x14 \x01(\fR\n" +
+	"offsetGaps\"\x93\x01\n" +
 	"\n" +
 	"SegmentRef\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x127\n" +
@@ -2766,7 +2859,7 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
 	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
@@ -2779,69 +2872,73 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*NodeItem)(nil),            // 8: streamhouse.meta.v1.NodeItem
 	(*ShardItem)(nil),           // 9: streamhouse.meta.v1.ShardItem
 	(*TopicItem)(nil),           // 10: streamhouse.meta.v1.TopicItem
-	(*TopicDeletion)(nil),       // 11: streamhouse.meta.v1.TopicDeletion
-	(*PartitionItem)(nil),       // 12: streamhouse.meta.v1.PartitionItem
-	(*SegmentRef)(nil),          // 13: streamhouse.meta.v1.SegmentRef
-	(*PageSummary)(nil),         // 14: streamhouse.meta.v1.PageSummary
-	(*ReleasedPageItem)(nil),    // 15: streamhouse.meta.v1.ReleasedPageItem
-	(*DeletedTopicItem)(nil),    // 16: streamhouse.meta.v1.DeletedTopicItem
-	(*GroupConfigItem)(nil),     // 17: streamhouse.meta.v1.GroupConfigItem
-	(*PlacementItem)(nil),       // 18: streamhouse.meta.v1.PlacementItem
-	(*DroppedObjectItem)(nil),   // 19: streamhouse.meta.v1.DroppedObjectItem
-	(*ObjectItem)(nil),          // 20: streamhouse.meta.v1.ObjectItem
-	(*ObjectFooter)(nil),        // 21: streamhouse.meta.v1.ObjectFooter
-	(*FooterSegment)(nil),       // 22: streamhouse.meta.v1.FooterSegment
-	nil,                         // 23: streamhouse.meta.v1.NodeItem.ListenersEntry
-	nil,                         // 24: streamhouse.meta.v1.TopicItem.ConfigEntry
-	nil,                         // 25: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*SetScaling)(nil),          // 26: streamhouse.meta.v1.SetScaling
-	(*ChangeAccess)(nil),        // 27: streamhouse.meta.v1.ChangeAccess
-	(*SchemaItem)(nil),          // 28: streamhouse.meta.v1.SchemaItem
-	(*LayoutItem)(nil),          // 29: streamhouse.meta.v1.LayoutItem
-	(*MoveItem)(nil),            // 30: streamhouse.meta.v1.MoveItem
-	(*MirrorItem)(nil),          // 31: streamhouse.meta.v1.MirrorItem
-	(*ShareGroupItem)(nil),      // 32: streamhouse.meta.v1.ShareGroupItem
-	(*TopicMirror)(nil),         // 33: streamhouse.meta.v1.TopicMirror
+	(*LetterErasure)(nil),       // 11: streamhouse.meta.v1.LetterErasure
+	(*TopicDeletion)(nil),       // 12: streamhouse.meta.v1.TopicDeletion
+	(*PartitionItem)(nil),       // 13: streamhouse.meta.v1.PartitionItem
+	(*SegmentRef)(nil),          // 14: streamhouse.meta.v1.SegmentRef
+	(*PageSummary)(nil),         // 15: streamhouse.meta.v1.PageSummary
+	(*ReleasedPageItem)(nil),    // 16: streamhouse.meta.v1.ReleasedPageItem
+	(*DeletedTopicItem)(nil),    // 17: streamhouse.meta.v1.DeletedTopicItem
+	(*GroupConfigItem)(nil),     // 18: streamhouse.meta.v1.GroupConfigItem
+	(*PlacementItem)(nil),       // 19: streamhouse.meta.v1.PlacementItem
+	(*DroppedObjectItem)(nil),   // 20: streamhouse.meta.v1.DroppedObjectItem
+	(*ObjectItem)(nil),          // 21: streamhouse.meta.v1.ObjectItem
+	(*ObjectFooter)(nil),        // 22: streamhouse.meta.v1.ObjectFooter
+	(*FooterSegment)(nil),       // 23: streamhouse.meta.v1.FooterSegment
+	nil,                         // 24: streamhouse.meta.v1.NodeItem.ListenersEntry
+	nil,                         // 25: streamhouse.meta.v1.TopicItem.ConfigEntry
+	nil,                         // 26: streamhouse.meta.v1.LetterErasure.TrimmedEntry
+	nil,                         // 27: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*SetScaling)(nil),          // 28: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 29: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 30: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 31: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 32: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 33: streamhouse.meta.v1.MirrorItem
+	(*ShareGroupItem)(nil),      // 34: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 35: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	26, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
 	6,  // 3: streamhouse.meta.v1.SnapshotHeader.generations:type_name -> streamhouse.meta.v1.Generations
 	8,  // 4: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
 	9,  // 5: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
 	10, // 6: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
-	12, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	16, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	19, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	20, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	27, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	18, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	28, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
-	29, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
-	30, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
-	17, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	31, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	32, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
-	15, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
+	13, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
+	17, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	20, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	21, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	29, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	19, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	30, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	31, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	32, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	18, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	33, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	34, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	16, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
 	0,  // 20: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	23, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	24, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
 	2,  // 22: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	24, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	33, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
-	11, // 25: streamhouse.meta.v1.TopicItem.deletion:type_name -> streamhouse.meta.v1.TopicDeletion
-	13, // 26: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 27: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	14, // 28: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
-	13, // 29: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
-	25, // 30: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	22, // 31: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 32: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	25, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	35, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	12, // 25: streamhouse.meta.v1.TopicItem.deletion:type_name -> streamhouse.meta.v1.TopicDeletion
+	11, // 26: streamhouse.meta.v1.TopicItem.erasure:type_name -> streamhouse.meta.v1.LetterErasure
+	26, // 27: streamhouse.meta.v1.LetterErasure.trimmed:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedEntry
+	14, // 28: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 29: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	15, // 30: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
+	14, // 31: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
+	27, // 32: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	23, // 33: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 34: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -2873,14 +2970,14 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_ShareGroup)(nil),
 		(*SnapshotItem_ReleasedPage)(nil),
 	}
-	file_streamhouse_meta_v1_state_proto_msgTypes[19].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -27,7 +27,7 @@ const (
 )
 
 var (
-	deadEmailsConfig = map[string]string{"retention.ms": "3600000", "errors.deadletterqueue.group.enable": "true"}
+	deadEmailsConfig = map[string]string{"retention.ms": "3600000", "queue.retention.ms": "3600000", "errors.deadletterqueue.group.enable": "true"}
 	queueConfig      = map[string]string{
 		"share.delivery.count.limit": "3", "share.retry.backoff.ms": "10000", "share.delay.enable": "true", "share.ordering": "key",
 		"errors.deadletterqueue.topic.name": deadEmailsTopic, "errors.deadletterqueue.copy.record.enable": "true",

@@ -137,8 +137,9 @@ func (c *Config) clientArgs(n *Node) []string {
 	args := []string{"--grpc-addr", n.listen.grpc, "--http-addr", n.listen.http, "--http-api"}
 	if c.Exposed() {
 		args = append(args, "--insecure")
-	} else if c.AdvertiseHost != "" && net.ParseIP(c.AdvertiseHost) == nil { // On loopback, the API rejects unknown names.
-		args = append(args, "--http-hosts", c.AdvertiseHost)
+		if os.Getenv("STREAMHOUSE_HTTP_HOSTS") == "" { // Beyond loopback, a node rejects unknown host names only if it has a list.
+			args = append(args, "--http-hosts", "localhost")
+		}
 	}
 	if c.host().IsUnspecified() {
 		args = append(args, "--advertise-addr", Loopback) // Raft and gossip stay on loopback.

@@ -74,5 +74,12 @@ func TestAdvertisedHostMustBeUsable(t *testing.T) {
 		require.ErrorContains(t, (&Config{AdvertiseHost: host}).validateHosts(), "--advertise-host")
 	}
 	require.NoError(t, (&Config{AdvertiseHost: "::1"}).validateHosts())
-	require.Equal(t, []string{"box"}, loadSecondNode(t, Config{AdvertiseHost: "box"}).HTTPHosts)
+}
+
+func TestExposedNodesCheckHostNames(t *testing.T) {
+	cfg := loadSecondNode(t, Config{Host: "0.0.0.0", AdvertiseHost: "box.example"})
+	require.NotEmpty(t, cfg.HTTPHosts, "without a list, the node would accept any name")
+	require.Contains(t, cfg.AdvertisedHosts(), "box.example")
+	t.Setenv("STREAMHOUSE_HTTP_HOSTS", "mine.example")
+	require.Empty(t, loadSecondNode(t, Config{Host: "0.0.0.0"}).HTTPHosts, "a flag would override the user's variable")
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/schema"
 )
 
@@ -154,7 +155,14 @@ func parseHeaders(list json.RawMessage) ([]client.Header, error) {
 		return nil, fmt.Errorf(`field "headers" is %s, expected an array such as [{"key":"name","value":"text"}]`, kindOf(list))
 	}
 	var all []client.Header
-	for _, element := range split(list) {
+	if len(list) > decodecost.MinCountedBytes { // A growing slice of empty headers would take too much memory.
+		count := 0
+		for range split(list) {
+			count++
+		}
+		all = slices.Grow(all, count)
+	}
+	for element := range split(list) {
 		h, err := parseHeader(element)
 		if err != nil {
 			return nil, fmt.Errorf("header %d: %w", len(all)+1, err)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/internal/decodecost/costtest"
 )
 
 var acceptedLines = map[string]client.Record{
@@ -157,5 +159,18 @@ func FuzzParseRecord(f *testing.F) {
 		require.True(t, want.Key == "" || want.Key == string(got.Key))
 		require.True(t, want.Value == "" || want.Value == string(got.Value))
 		require.Len(t, got.Headers, len(want.Headers))
+	})
+}
+
+func TestLongInvalidLinesTakeLittleMemory(t *testing.T) {
+	object := []byte("{" + strings.Repeat(`"":0,`, 1<<18) + `"":0}`)
+	costtest.RequireProportional(t, len(object), func() {
+		_, err := parseObject(object, headerFields)
+		require.ErrorContains(t, err, "unknown field")
+	})
+	list := []byte("[" + strings.Repeat("[],", 1<<18) + "0]")
+	costtest.RequireProportional(t, len(list), func() {
+		_, err := parseHeaders(list)
+		require.ErrorContains(t, err, "header 1")
 	})
 }

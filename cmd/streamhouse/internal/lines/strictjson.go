@@ -9,6 +9,7 @@ import (
 	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -92,8 +93,13 @@ func parseObject(value json.RawMessage, known []string) (object, error) {
 		return nil, fmt.Errorf("it is %s, expected an object", kindOf(value))
 	}
 	o := make(object, len(known))
-	for field := range slices.Chunk(split(value), 2) {
-		name, err := unquote(field[0])
+	var quotedName json.RawMessage
+	for part := range split(value) {
+		if quotedName == nil {
+			quotedName = part
+			continue
+		}
+		name, err := unquote(quotedName)
 		if err != nil {
 			return nil, fmt.Errorf("the name of a field %w", err)
 		}
@@ -104,26 +110,29 @@ func parseObject(value json.RawMessage, known []string) (object, error) {
 		if o.hasAny(known[i]) {
 			return nil, fmt.Errorf("duplicate field %q", known[i])
 		}
-		o[known[i]] = field[1]
+		o[known[i]], quotedName = part, nil
 	}
 	return o, nil
 }
 
 var decoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
 
-// split returns the elements of an array, or the alternating names and values of an object.
-func split(value json.RawMessage) []json.RawMessage {
-	dec := decoders.Get().(*jsontext.Decoder) //nolint:forcetypeassert // the pool holds only this type
-	defer decoders.Put(dec)
-	dec.Reset(bytes.NewBuffer(value), syntaxOnly...)
-	var parts []json.RawMessage
-	for _, err := dec.ReadToken(); err == nil && dec.PeekKind() != '}' && dec.PeekKind() != ']'; {
-		var part jsontext.Value
-		part, err = dec.ReadValue()
-		end := int(dec.InputOffset())
-		parts = append(parts, value[end-len(part):end]) // part itself is valid only until the next read
+// split returns the elements of an array, or the alternating names and values of an object. It does not collect them,
+// because a line can have a hundred million, and the caller stops at the first invalid one.
+func split(value json.RawMessage) iter.Seq[json.RawMessage] {
+	return func(yield func(json.RawMessage) bool) {
+		dec := decoders.Get().(*jsontext.Decoder) //nolint:forcetypeassert // the pool holds only this type
+		defer decoders.Put(dec)
+		dec.Reset(bytes.NewBuffer(value), syntaxOnly...)
+		for _, err := dec.ReadToken(); err == nil && dec.PeekKind() != '}' && dec.PeekKind() != ']'; {
+			var part jsontext.Value
+			part, err = dec.ReadValue()
+			end := int(dec.InputOffset())
+			if !yield(value[end-len(part) : end]) { // part itself is valid only until the next read
+				return
+			}
+		}
 	}
-	return parts
 }
 
 func (o object) hasAny(names ...string) bool {

@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/streamhouse/streamhouse/internal/decodecost"
 	"github.com/streamhouse/streamhouse/internal/spelling"
 )
 
@@ -25,6 +26,9 @@ func parse(path string, text []byte) (*File, error) {
 	if !bytes.HasPrefix(text, []byte("\xff\xfe")) && !bytes.HasPrefix(text, []byte("\xfe\xff")) { // The decoder handles UTF-16.
 		// The decoder would add a blank line to each comment that ends with CRLF.
 		text = bytes.ReplaceAll(bytes.TrimPrefix(text, []byte("\uFEFF")), []byte("\r\n"), []byte("\n"))
+	}
+	if err := decodecost.Check(path, len(text), decodecost.YAML(text)); err != nil {
+		return nil, err
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&f.doc); errors.Is(err, io.EOF) {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/decodecost/costtest"
 )
 
 const sample = `# My clusters.
@@ -165,5 +167,13 @@ func FuzzEdit(f *testing.F) {
 		after, err := parse("f", text)
 		require.NoError(t, err)
 		require.Equal(t, before.profiles, after.profiles)
+	})
+}
+
+func TestFileOfEmptyElementsIsRejectedUnparsed(t *testing.T) {
+	text := []byte("profiles: [" + strings.Repeat("0,", 1<<18) + "]")
+	costtest.RequireProportional(t, len(text), func() {
+		_, err := parse("profiles.yaml", text)
+		require.ErrorContains(t, err, "profiles.yaml has too many elements")
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -113,7 +114,7 @@ func InferType(path, text string) (schema.Type, error) {
 	case ".avdl":
 		return "", errors.New("the file is Avro IDL; convert it with avro-tools idl2schemata")
 	}
-	var value any
+	var value json.RawMessage
 	err := json.Unmarshal([]byte(text), &value)
 	if err != nil && strings.IndexAny(strings.TrimSpace(text), `{["`) != 0 && !strings.EqualFold(filepath.Ext(path), ".json") {
 		return schema.Protobuf, nil
@@ -121,27 +122,49 @@ func InferType(path, text string) (schema.Type, error) {
 	if syntaxErr, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return "", fmt.Errorf("invalid JSON on line %d: %w", 1+strings.Count(text[:max(syntaxErr.Offset-1, 0)], "\n"), err)
 	}
-	if t := typeOfJSON(value); t != "" {
+	if t := typeOfJSON(value, schema.MaxDepth); t != "" {
 		return t, nil
 	}
 	return "", errors.New("the schema could be Avro or JSON Schema; choose one with --type avro or --type json")
 }
 
 var (
-	avroTypes    = []string{"record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"}
-	jsonTypes    = []string{"object", "integer", "number"}
-	jsonKeywords = []string{"$id", "$ref", "$defs", "definitions", "properties", "oneOf", "anyOf", "allOf", "enum", "const", "title"}
+	avroTypes     = []string{"record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"}
+	jsonTypes     = []string{"object", "integer", "number"}
+	jsonKeywords  = []string{"$id", "$ref", "$defs", "definitions", "properties", "oneOf", "anyOf", "allOf", "enum", "const", "title"}
+	otherKeywords = []string{"type", "$schema", "logicalType", "items"}
 )
 
-// typeOfJSON returns "" for a schema that is valid in both languages, such as {"type":"string"}.
-func typeOfJSON(value any) schema.Type {
-	switch v := value.(type) {
-	case string, []any:
+// keywords holds the fields of a schema that reveal its language. Decoding the others would take many times their size.
+type keywords map[string]json.RawMessage
+
+// keywordsOf requires a valid JSON object. It omits fields that are null.
+func keywordsOf(object []byte) keywords {
+	found := make(keywords)
+	dec := jsontext.NewDecoder(bytes.NewBuffer(object), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for _, err := dec.ReadToken(); err == nil && dec.PeekKind() == '"'; {
+		token, _ := dec.ReadToken() // An error also fails the next read.
+		name := token.String()
+		var value jsontext.Value
+		value, err = dec.ReadValue()
+		if end := int(dec.InputOffset()); value.Kind() != 'n' && (slices.Contains(jsonKeywords, name) || slices.Contains(otherKeywords, name)) {
+			found[name] = object[end-len(value) : end]
+		}
+	}
+	return found
+}
+
+// typeOfJSON returns "" for a schema that is valid in both languages, such as {"type":"string"}. It follows the items
+// of at most depth arrays.
+func typeOfJSON(value []byte, depth int) schema.Type {
+	switch byte(jsontext.Value(value).Kind()) {
+	case '"', '[':
 		return schema.Avro
-	case bool:
+	case 't', 'f':
 		return schema.JSON
-	case map[string]any:
-		name, _ := v["type"].(string)
+	case '{':
+		v, name := keywordsOf(value), ""
+		_ = json.Unmarshal(v["type"], &name) // The name stays empty unless the type is a string.
 		switch {
 		case v["$schema"] != nil:
 			return schema.JSON
@@ -149,10 +172,9 @@ func typeOfJSON(value any) schema.Type {
 			return schema.Avro
 		case slices.Contains(jsonTypes, name), slices.ContainsFunc(jsonKeywords, func(k string) bool { return v[k] != nil }):
 			return schema.JSON
-		default:
-			return typeOfJSON(v["items"])
+		case depth > 0:
+			return typeOfJSON(v["items"], depth-1)
 		}
-	default:
-		return ""
 	}
+	return ""
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/internal/decodecost/costtest"
 	"github.com/streamhouse/streamhouse/schema"
 )
 
@@ -80,5 +81,14 @@ func FuzzRead(f *testing.F) {
 			inferred, err := InferType("-", text)
 			require.Equal(t, err == nil, inferred != "")
 		}
+	})
+}
+
+func TestInferTypeTakesLittleMemory(t *testing.T) {
+	text := `{"type":"record","fields":[` + strings.Repeat(`{"":0},`, 1<<17) + "0]}"
+	costtest.RequireProportional(t, len(text), func() {
+		kind, err := InferType("a.json", text)
+		require.NoError(t, err)
+		require.Equal(t, schema.Avro, kind)
 	})
 }

@@ -1,20 +1,29 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { ApiError } from "../api/client";
 import type { QueueConfig, TopicConfig } from "../api/schema";
-import { bytes, duration } from "../format";
-import { Action } from "./dialog";
-import { Input } from "./form";
+import { bytes, duration, sentence } from "../format";
+import { ActionForm, DialogButton } from "./dialog";
+import { Input, type Values } from "./form";
 import type { Column } from "./table";
 import { Badge, Text } from "./text";
 
 /** The configs of a queue lack a description and a default. */
 type Config = QueueConfig & Partial<TopicConfig>;
 
+interface Change {
+  set?: Record<string, string>;
+  unset?: string[];
+  confirm?: boolean;
+}
+
 interface Editor {
-  save: (body: { set?: Record<string, string>; unset?: string[] }) => Promise<unknown>;
+  save: (body: Change) => Promise<unknown>;
   onDone: () => void;
   /** Disables the buttons, and says why. */
   disabled?: string;
-  /** Returns the name that the viewer must type, if a change to the config can delete records. */
-  confirmName?: (config: string) => string | undefined;
+  /** The name that the viewer must type to confirm a change that can delete records. */
+  confirmName?: string;
 }
 
 /** inWords translates a number of milliseconds or bytes, and returns "" for other values. */
@@ -25,8 +34,62 @@ function inWords({ name, value }: Config): string {
   return name.endsWith(".ms") ? duration(n / 1000) : bytes(n);
 }
 
+/** EditSteps saves a config. If that can delete records, it shows the cluster's description of the effect first. */
+function EditSteps({ config: c, editor, onClose }: { config: Config; editor: Editor; onClose: () => void }): VNode {
+  const [unconfirmed, setUnconfirmed] = useState<{ change: Change; effect: string }>();
+  const save = async (change: Change): Promise<void> => {
+    await editor.save(change);
+    onClose();
+    editor.onDone();
+  };
+
+  if (unconfirmed) {
+    return (
+      <ActionForm
+        key="confirm"
+        submitLabel="Save"
+        confirmName={editor.confirmName}
+        onSubmit={() => save({ ...unconfirmed.change, confirm: true })}
+        onCancel={onClose}
+      >
+        <p class="notice bad" role="alert">
+          <Text>{sentence(unconfirmed.effect)}</Text>
+        </p>
+      </ActionForm>
+    );
+  }
+
+  const attempt = async (values: Values): Promise<void> => {
+    const change = values.text("value") === "" ? { unset: [c.name] } : { set: { [c.name]: values.text("value") } };
+    try {
+      await save(change);
+    } catch (cause) {
+      if (!(cause instanceof ApiError) || cause.reason !== "CONFIRMATION_REQUIRED") throw cause;
+      setUnconfirmed({ change, effect: cause.message });
+    }
+  };
+  const liftsProtection = c.name === "deletion.protection.enable" && c.value === "true";
+  return (
+    <ActionForm
+      key="edit"
+      submitLabel="Save"
+      confirmName={liftsProtection ? editor.confirmName : undefined}
+      onSubmit={attempt}
+      onCancel={onClose}
+    >
+      {c.description !== undefined && <p>{c.description}</p>}
+      <Input
+        label="Value"
+        name="value"
+        initial={c.explicit ? c.value : ""}
+        hint={`Leave it empty for the default${c.default ? `, which is ${c.default}` : ""}.`}
+      />
+    </ActionForm>
+  );
+}
+
 /** configColumns returns the columns for the configs of a topic or queue that allows the given actions. */
-export function configColumns(actions: string[], { save, onDone, disabled, confirmName }: Editor): Column<Config>[] {
+export function configColumns(actions: string[], editor: Editor): Column<Config>[] {
   const columns: Column<Config>[] = [
     {
       title: "Config",
@@ -52,30 +115,9 @@ export function configColumns(actions: string[], { save, onDone, disabled, confi
       title: "Actions",
       kind: "actions",
       cell: (c) => (
-        <Action
-          label="Edit"
-          title={`Edit ${c.name}`}
-          submitLabel="Save"
-          look="quiet"
-          disabled={disabled}
-          confirmName={confirmName?.(c.name)}
-          run={(values) =>
-            save(values.text("value") === "" ? { unset: [c.name] } : { set: { [c.name]: values.text("value") } })
-          }
-          onDone={onDone}
-        >
-          {c.description !== undefined && (
-            <p>
-              {c.description} {confirmName?.(c.name) && <strong>Changing it can delete records permanently.</strong>}
-            </p>
-          )}
-          <Input
-            label="Value"
-            name="value"
-            initial={c.explicit ? c.value : ""}
-            hint={`Leave it empty for the default${c.default ? `, which is ${c.default}` : ""}.`}
-          />
-        </Action>
+        <DialogButton label="Edit" title={`Edit ${c.name}`} look="quiet" disabled={editor.disabled}>
+          {(close) => <EditSteps config={c} editor={editor} onClose={close} />}
+        </DialogButton>
       ),
     });
   }

@@ -31,7 +31,7 @@ test("create, change and delete a topic", async ({ page }) => {
   await link(page, "Configs").click();
   dialog = await openDialog(page, "Edit retention.ms");
   await field(dialog, "Value").fill("7200000");
-  await confirm(dialog, "scratch", "Save");
+  await submit(dialog, "Save");
   await expect(page.getByRole("row", { name: /^retention\.ms/ })).toContainText(/7200000 set\s*2 h/);
   await link(page, "Partitions").click();
   await confirm(await openDialog(page, "Add partitions"), "scratch", "Add partitions");
@@ -44,6 +44,19 @@ test("create, change and delete a topic", async ({ page }) => {
   await confirm(await openDialog(page, "Delete topic"), "scratch", "Delete topic");
   await expect(title(page)).toHaveText("Topics");
   await expect(describe()).rejects.toThrow(/does not exist|not found/i);
+});
+
+test("a lower retention shows its effect first, and needs the topic's name", async ({ page }) => {
+  await createTopic("receipts", [{ value: "kept" }]);
+  await visit(page, "topics/receipts/configs");
+  const dialog = await openDialog(page, "Edit retention.ms");
+  await field(dialog, "Value").fill("7200000");
+  await button(dialog, "Save").click();
+  await expect(dialog.getByRole("alert")).toContainText(/retention\.ms from 7d to 2h.*1 in all/);
+  expect(JSON.stringify(await cli("topic", "describe", "receipts"))).not.toContain("7200000");
+  await confirm(dialog, "receipts", "Save");
+  await expect(page.getByRole("row", { name: /^retention\.ms/ })).toContainText(/7200000 set/);
+  await cli("topic", "delete", "receipts");
 });
 
 test("a reset shows its plan first, and commits exactly that plan", async ({ page }) => {

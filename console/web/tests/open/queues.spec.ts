@@ -79,7 +79,7 @@ test("a dead letter is found and redriven", async ({ page }) => {
   const redrive = await openDialog(page, "Redrive");
   await expect(redrive).toContainText("has 1 letter");
   await button(redrive, "Redrive").click();
-  await expect(redrive).toContainText("1 record will be delivered again. Skipped 1 record");
+  await expect(redrive).toContainText("1 record will be delivered again.");
   await submit(redrive, "Done");
   expect(await receive("accept")).toBe("bounces");
 

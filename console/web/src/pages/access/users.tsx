@@ -99,7 +99,7 @@ function UserActions({ user, onDone }: { user: User; onDone: () => void }): VNod
         run={() => request((signal) => api.DELETE("/users/{user}", { params, signal }))}
         onDone={onDone}
       >
-        <p>This deletes the user with its password, tokens and quotas. Its ACLs remain.</p>
+        <p>This deletes the user with its password, tokens, quotas and allow ACLs, and revokes its certificates.</p>
       </Action>
     </>
   );

@@ -65,7 +65,7 @@ function NoMirrors(): VNode {
         </p>
         <p>Mirrors are created on the command line. This command shows what one would copy:</p>
         <Command>
-          {`streamhouse mirror create old --source HOST:9092 --topics '.*' --groups '.*' --dry-run${addr ? ` --addr ${addr}` : ""}`}
+          {`streamhouse mirror create old --source HOST:9092 --topics '.*' --dry-run${addr ? ` --addr ${addr}` : ""}`}
         </Command>
         <p>
           Run it again without <code>--dry-run</code> to start copying.

@@ -54,7 +54,7 @@ export function MirrorPage({ name, query }: { name: string; query: URLSearchPara
               )}
               <Pager page={s} shown={s.topics.length} cursor={cursor} />
             </Card>
-            {s.mirror.spec.groups.length > 0 && (
+            {s.mirror.spec.groups.length + s.groups.length > 0 && (
               <Card title="Consumer groups">
                 {s.groups.length === 0 ? (
                   <Empty title={`The mirror reports no consumer groups${visible}`} />
@@ -157,8 +157,9 @@ function Settings({ status: { mirror: m, acls, schemas } }: { status: MirrorStat
     Created: dateTime(m.created_ms),
     "Topic patterns": spec.topics.join(" "),
     "Excluded topics": spec.exclude_topics?.join(" ") ?? "None",
-    "Group offsets": spec.groups.join(" ") || notCopied,
+    "Group offsets": spec.groups.join(" ") || "Groups with offsets in the topics",
     "Excluded groups": spec.exclude_groups?.join(" ") ?? "None",
+    ...(spec.keep && { "Groups that may move here": spec.allow_takeover?.join(" ") ?? "None before a promotion" }),
     ACLs: spec.acls ? `${count(acls)} copied, ${spec.cluster_acls ? "with" : "without"} cluster ACLs` : notCopied,
     "Mapped principals": principals.join("; ") || "None",
     Schemas: spec.registry ? `${plural(schemas, "version")} from ${spec.registry}` : notCopied,

@@ -35,7 +35,7 @@ export function Drops({ queue }: { queue: Queue }): VNode {
           microseconds or nanoseconds since the Unix epoch, and within the topic's <code>queue.retention.ms</code>.{" "}
           {queue.dead_letter_topic
             ? "Any other record becomes a dead letter."
-            : "Without a dead-letter topic, any other record runs early or is deleted before it is due."}
+            : "Without dead letters, any other record is dropped."}
         </p>
       )}
       {queue.deleted_topics?.map((topic) => (

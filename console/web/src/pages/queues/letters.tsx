@@ -14,6 +14,7 @@ import { recordHref } from "../records/selection";
 import { RecordLink, type Position } from "./states";
 
 const prefix = "__dlq.errors.";
+const automaticPrefix = "__dead.";
 
 function header(letter: LogRecord, name: string): string | undefined {
   return letter.headers.findLast((h) => h.key === prefix + name)?.value;
@@ -31,17 +32,41 @@ function originalOf(letter: LogRecord): Position | undefined {
 export function DeadLetters({ queue, cursor }: { queue: Queue; cursor?: string }): VNode {
   if (queue.dead_letter_topic === "(hidden)")
     return <Empty title="You do not have permission to see the dead letters" />;
+  if (queue.dead_letter_topic?.startsWith(automaticPrefix)) return <AutomaticLetters queue={queue} cursor={cursor} />;
   if (queue.dead_letter_topic) return <Letters queue={queue} topic={queue.dead_letter_topic} cursor={cursor} />;
   return (
     <div class="card">
       <Empty title="The queue has no dead-letter topic">
         <p>
           It drops the records that are rejected or reach the delivery limit. To keep them, set{" "}
-          <code>errors.deadletterqueue.topic.name</code> to a topic with{" "}
-          <code>errors.deadletterqueue.group.enable=true</code>.
+          <code>errors.deadletterqueue.enable</code> to <code>true</code>.
         </p>
       </Empty>
     </div>
+  );
+}
+
+/** Each topic of the queue has a dead-letter topic of its own. A cursor belongs to one of them, so the others are links. */
+function AutomaticLetters({ queue, cursor }: { queue: Queue; cursor?: string }): VNode {
+  const shown = queue.dead_letter_topic ?? "";
+  const others = queue.topics.map((topic) => automaticPrefix + topic).filter((topic) => topic !== shown);
+  return (
+    <>
+      <Letters queue={queue} topic={shown} cursor={cursor} />
+      {others.length > 0 && (
+        <p class="muted small">
+          The queue's other topics get their own dead-letter topics with their first letters:
+          {others.map((topic) => (
+            <span key={topic}>
+              {" "}
+              <a href={href(["topics", topic, "records"])}>
+                <Text>{topic}</Text>
+              </a>
+            </span>
+          ))}
+        </p>
+      )}
+    </>
   );
 }
 
@@ -57,6 +82,8 @@ function Letters({ queue, topic, cursor }: { queue: Queue; topic: string; cursor
         : api.GET("/topics/{topic}/records", { params: { path, query: { ...query, from: "end" } }, signal }),
     0,
   );
+  // An automatic topic does not exist before its first letter.
+  if (topic.startsWith(automaticPrefix) && page.error?.reason === "TOPIC_NOT_FOUND") return <Empty title="There are no dead letters" />;
   const letters = page.data?.records.filter((r) => header(r, "group") === queue.name) ?? [];
   const columns: Column<LogRecord>[] = [
     {

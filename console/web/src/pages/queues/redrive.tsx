@@ -3,7 +3,6 @@ import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import type { Queue, RedriveResult } from "../../api/schema";
 import { ActionForm, DialogButton, focusOnMount } from "../../components/dialog";
-import { Text } from "../../components/text";
 import { plural } from "../../format";
 
 export function Redrive({ queue, onDone }: { queue: Queue; onDone: () => void }): VNode {
@@ -25,7 +24,7 @@ function Progress({ total, skip }: { total: RedriveResult; skip: boolean }): VNo
         </strong>
       )}
       {total.skipped > 0 &&
-        `Skipped ${plural(total.skipped, "record")} that this queue did not write${skip ? " or cannot deliver" : ""}.`}
+        `Skipped ${plural(total.skipped, skip ? "duplicate or undeliverable letter" : "duplicate letter")}.`}
     </p>
   );
 }
@@ -39,7 +38,7 @@ function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; 
     const params = { path: { queue: queue.name } };
     let sum: RedriveResult = total ?? { requeued: 0, skipped: 0, deleted: 0, copied: 0 };
     do {
-      const body = { cursor: sum.next_cursor, strict: true, skip_undeliverable: skip, allow_incomplete: incomplete };
+      const body = { cursor: sum.next_cursor, skip_undeliverable: skip, allow_incomplete: incomplete };
       const page = await request((signal) => api.POST("/queues/{queue}/redrive", { params, body, signal }));
       sum = {
         ...page,
@@ -69,8 +68,7 @@ function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; 
   return (
     <ActionForm submitLabel={total ? "Continue" : "Redrive"} onSubmit={run} onCancel={onClose}>
       <p>
-        The topic <Text>{queue.dead_letter_topic ?? ""}</Text> has <strong>{waiting}</strong> that this queue has not
-        redriven.
+        The queue has <strong>{waiting}</strong> that it has not redriven.
       </p>
       <p>
         The queue delivers the jobs of its own letters again, with new delivery counts. If an original is gone, or a due
@@ -83,7 +81,7 @@ function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; 
       </label>
       <label class="checkbox">
         <input type="checkbox" checked={incomplete} onChange={(e) => setIncomplete(e.currentTarget.checked)} /> Deliver
-        a job without its headers if only such a copy is left
+        a job even if its due time is malformed, or its copy lacks the headers
       </label>
       {total && <Progress total={total} skip={skip} />}
     </ActionForm>

@@ -7,9 +7,6 @@ import { Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { readOnlyReason } from "../mirrors/states";
 
-/** A change to one of these configs can delete records, or allows their deletion. */
-const deletesRecords = /retention\.|cleanup\.policy|compaction\.lag|deletion\.protection/;
-
 /** Configs that are set come first. Those that are only stored for Kafka's tools come last, and are hidden at first. */
 function rank(c: TopicConfig): number {
   if (c.explicit) return 0;
@@ -26,7 +23,7 @@ export function Configs({ topic, onChange }: { topic: Topic; onChange: () => voi
       onChange();
     },
     disabled: readOnlyReason(topic),
-    confirmName: (config) => (deletesRecords.test(config) ? topic.name : undefined),
+    confirmName: topic.name,
   });
   return (
     <div class="card">

@@ -66,12 +66,12 @@ function Steps({ topic, onClose }: { topic: DeletedTopic; onClose: () => void })
     );
   }
 
+  const destructive = plan.replaced !== undefined || plan.expiring_offsets > 0;
   const restore = async (): Promise<void> => {
     // A topic that has taken the name since the plan must not be replaced unseen.
-    const restored = await undelete(topic, { ...options, replace: plan.replaced !== undefined });
+    const restored = await undelete(topic, { ...options, replace: plan.replaced !== undefined, confirm: destructive });
     navigate(href(["topics", restored.name]));
   };
-  const destructive = plan.replaced !== undefined || plan.expiring_offsets > 0;
   return (
     <ActionForm
       key="restore"

@@ -1,0 +1,150 @@
+package fsm
+
+import (
+	"iter"
+	"maps"
+	"math"
+	"strconv"
+	"strings"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// A queue that names no dead-letter topic writes the failed jobs of a topic to that topic's automatic dead-letter
+// topic. The letters are copies of the topic's records, so from FeatureLevelSafeDefaults on, whatever a command does to
+// the topic also applies to them: its limits, its deletion and its restore, and the requests to delete its records.
+
+// LetterTopicName returns the name of a topic's automatic dead-letter topic. It may be too long to be valid.
+func LetterTopicName(topic string) string { return access.LetterPrefix + topic }
+
+// IsLetterTopic reports whether a name is that of an automatic dead-letter topic.
+func IsLetterTopic(name string) bool { return strings.HasPrefix(name, access.LetterPrefix) }
+
+// CheckNotLetterTopic returns a *Rejection if the name is that of an automatic dead-letter topic, which clients may not
+// create, change or write to.
+func CheckNotLetterTopic(name string) error {
+	if !IsLetterTopic(name) {
+		return nil
+	}
+	return invalid("topic", "names that start with %s are reserved for dead letters, which only queues write, "+
+		"and which follow the configs of topic %s", access.LetterPrefix, quoteShort(access.JobTopic(name)))
+}
+
+// LetterTopic returns the automatic dead-letter topic of a stored topic. That of a trashed topic is in the trash too.
+func (v *View) LetterTopic(t *Topic) (*Topic, bool) {
+	switch {
+	case v.featureLevel < FeatureLevelSafeDefaults:
+		return nil, false
+	case t.Trashed():
+		letters, ok := v.topicsByUUID.Get(t.Deletion.letters)
+		return letters, ok && letters.Trashed()
+	default:
+		return v.Topic(LetterTopicName(t.Name))
+	}
+}
+
+// LetterTopics iterates over the live topics that have the name of an automatic dead-letter topic.
+func (v *View) LetterTopics() iter.Seq[*Topic] {
+	return func(yield func(*Topic) bool) {
+		for name, t := range v.topics.From(access.LetterPrefix) {
+			if !IsLetterTopic(name) || !yield(t) {
+				return
+			}
+		}
+	}
+}
+
+// JobTopic is the inverse of LetterTopic, for a live topic.
+func (v *View) JobTopic(letters *Topic) (*Topic, bool) {
+	if name, ok := strings.CutPrefix(letters.Name, access.LetterPrefix); ok && v.featureLevel >= FeatureLevelSafeDefaults {
+		return v.Topic(name)
+	}
+	return nil, false
+}
+
+// shareLimits gives the automatic dead-letter topic of a live topic the limits and the protection of that topic. A
+// mirror copies the configs from its source instead.
+func (m *mutation) shareLimits(t *Topic) {
+	known, ok := m.LetterTopic(t)
+	if !ok || t.Mirrored() || known.Mirrored() {
+		return
+	}
+	c := t.EffectiveConfig()
+	if n := int64(t.NumPartitions()); c.RetentionBytes != Unlimited { // One partition has the letters of all.
+		c.RetentionBytes = min(c.RetentionBytes, math.MaxInt64/n) * n
+	}
+	letters := *known
+	letters.Config = map[string]string{
+		ConfigRetentionMs:      strconv.FormatInt(c.RetentionMs, 10),
+		ConfigRetentionBytes:   strconv.FormatInt(c.RetentionBytes, 10),
+		ConfigQueueRetentionMs: strconv.FormatInt(c.QueueRetentionMs, 10),
+	}
+	if m.Protected(t) {
+		letters.Config[ConfigDeletionProtection] = "true"
+	}
+	m.setTopic(&letters)
+	m.shareLimits(&letters)
+}
+
+// noteLoweredLimits records the time of a change after which a topic deletes its records sooner.
+func (m *mutation) noteLoweredLimits(before, after *Topic, nowMs int64) {
+	from, to := before.EffectiveConfig(), after.EffectiveConfig()
+	if isLowerLimit(to.RetentionMs, from.RetentionMs) || isLowerLimit(to.RetentionBytes, from.RetentionBytes) {
+		m.editErasure(after, func(e *metav1.LetterErasure) { e.LoweredMs = max(e.GetLoweredMs(), nowMs) })
+	}
+}
+
+// noteTrim records a client's request to delete the records below an offset. Retention may already have deleted them,
+// but not their letters.
+func (m *mutation) noteTrim(p *Partition, offset int64) {
+	m.editErasure(m.TopicOf(p), func(e *metav1.LetterErasure) { e.Trimmed[p.Number] = max(e.GetTrimmed()[p.Number], offset) })
+}
+
+// editErasure does nothing for a topic without letters. A later letter cannot have a copy of a record that is gone.
+func (m *mutation) editErasure(t *Topic, edit func(*metav1.LetterErasure)) {
+	if known, ok := m.LetterTopic(t); ok {
+		letters := *known
+		letters.Erasure = &metav1.LetterErasure{Trimmed: make(map[int32]int64), LoweredMs: known.Erasure.GetLoweredMs()}
+		maps.Copy(letters.Erasure.GetTrimmed(), known.Erasure.GetTrimmed())
+		edit(letters.Erasure)
+		m.setTopic(&letters)
+	}
+}
+
+// undeleteLetters restores the letters that were deleted with a topic, under the name that the topic has got.
+func (m *mutation) undeleteLetters(trashed *Topic, c *metav1.UndeleteTopic) *Rejection {
+	letters, ok := m.LetterTopic(trashed)
+	if !ok {
+		return nil
+	}
+	return m.undeleteTopic(&metav1.UndeleteTopic{
+		Uuid: letters.UUID[:], RestoreId: letters.RestoreID, Name: LetterTopicName(c.GetName()), Terms: c.GetTerms(),
+	})
+}
+
+// letterRestoreShards is RestoreShards for the letters that are restored with t.
+func (v *View) letterRestoreShards(t *Topic) []uint32 {
+	trashed, ok := v.StoredTopic(t.UUID)
+	if !ok {
+		return nil
+	}
+	known, ok := v.LetterTopic(trashed)
+	if !ok {
+		return nil
+	}
+	letters := *known
+	letters.Name = LetterTopicName(t.Name)
+	return v.RestoreShards(&letters)
+}
+
+// checkLettersHaveTopic keeps letters from being restored without their topic, whose restore could then leave them
+// behind.
+func (v *View) checkLettersHaveTopic(t *Topic) *Rejection {
+	if _, ok := v.JobTopic(t); ok || !IsLetterTopic(t.Name) || v.featureLevel < FeatureLevelSafeDefaults {
+		return nil
+	}
+	return reject(reason.TopicNotFound, "topic %s has the dead letters of topic %s, which does not exist; restoring that topic restores both",
+		t.Name, access.JobTopic(t.Name))
+}
