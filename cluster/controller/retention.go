@@ -152,7 +152,7 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, uploads *parti
 
 // applyRetention runs one round of retention, resuming after the partition at which the previous round stopped.
 func (c *Controller) applyRetention(ctx context.Context) {
-	now := clustertime.Now()
+	now := time.Now() // The checks below cover the system clock. The majority's time may be up to a minute out of date.
 	if offset, jumped := c.cfg.Clock.Jumped(); jumped {
 		c.cfg.Logger.Warn("retention is paused because this node's clock jumped within the last hour", "clock_moved_by", offset.String())
 		return

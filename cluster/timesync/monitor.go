@@ -51,7 +51,8 @@ type Monitor struct {
 
 // New returns a monitor; Run starts it. The methods that check the clock do not need Run.
 func New(cfg Config) *Monitor {
-	return &Monitor{cfg: cfg, steps: clustertime.Steps, jumps: jumpWatch{steps: clustertime.Steps(time.Now())}}
+	steps := clustertime.Steps(time.Now())
+	return &Monitor{cfg: cfg, steps: clustertime.Steps, jumps: jumpWatch{steps: steps, highest: steps}}
 }
 
 // Run keeps the correction of package clustertime up to date until ctx is done, and then returns nil.
@@ -98,6 +99,9 @@ func (m *Monitor) measure(ctx context.Context) {
 	switch {
 	case s.nodes == 1:
 		c = clustertime.Correction{Steps: steps, Doubtful: jumped}
+		if lead := m.jumps.highest - steps; lead > clustertime.Tolerance { // The clock may have been right before it was set back.
+			c.Unconfirmed, c.Lead = true, lead
+		}
 	case agreed:
 		c, m.agreedAt = clustertime.Correction{Known: true, Offset: offset, Steps: steps}, now
 	default: // The time of an earlier majority is still the best guess.
@@ -135,8 +139,12 @@ func (m *Monitor) Jumped() (moved time.Duration, jumped bool) {
 }
 
 // Differs queries the other nodes, and reports whether most of those that respond disagree with the system clock.
-// Unlike Jumped, it detects a clock that has been wrong since startup.
+// Unlike Jumped, it detects a clock that has been wrong since startup. It also returns true while the node uses another
+// time than its clock's, because the majority that told that time may have been wrong.
 func (m *Monitor) Differs(ctx context.Context) bool {
+	if now := time.Now(); !clustertime.At(now).Equal(now) {
+		return true
+	}
 	s := m.compare(ctx)
 	if offset, agreed := s.majority(); agreed {
 		return offset.Abs() > clustertime.Tolerance

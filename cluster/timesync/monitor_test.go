@@ -167,3 +167,23 @@ func TestSingleNodeDoubtsItsClockAfterAJump(t *testing.T) {
 		require.NoError(t, f.Check(t.Context()))
 	})
 }
+
+func TestSingleNodeKeepsTheLaterClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1, nil)
+		f.run(t)
+		require.Equal(t, clustertime.Correction{Steps: -day, Unconfirmed: true, Lead: day}, f.change(-day, nil, 2*jumpPause))
+		require.Equal(t, clustertime.Correction{}, f.change(0, nil, 2*jumpPause))
+	})
+}
+
+func TestNothingIsDeletedByTheTimeOfAFormerMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 3, clocks{"n2": day, "n3": day})
+		f.run(t)
+		require.Equal(t, day, f.change(0, clocks{"n2": 0, "n3": day}, time.Second).Offset)
+		require.ErrorContains(t, f.Check(t.Context()), "differs")
+		f.change(0, clocks{"n2": 0, "n3": day}, 2*refreshInterval)
+		require.NoError(t, f.Check(t.Context()))
+	})
+}

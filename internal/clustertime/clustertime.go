@@ -25,7 +25,7 @@ type Correction struct {
 	Known  bool
 	Offset time.Duration
 	// Unconfirmed is set if no majority agreed in the last measurement. Lead is then how far the latest of the clocks
-	// was ahead of the system clock.
+	// was ahead of the system clock. A single node counts its own clock from before a jump as another one.
 	Unconfirmed bool
 	Lead        time.Duration
 	// Doubtful is set if there are signs of a wrong clock, and no majority tells the right time.
@@ -82,7 +82,7 @@ func Latest() time.Time {
 	steps := Steps(now)
 	offset := c.offset(steps)
 	if c.Unconfirmed || c.stepped(steps) {
-		offset = max(offset, 0, c.Lead)
+		offset = max(offset, 0, c.Lead-(steps-c.Steps))
 	}
 	return now.Round(0).Add(offset)
 }

@@ -24,6 +24,7 @@ func TestCorrections(t *testing.T) {
 		"the clock was just set ahead":       {Correction{Known: true, Steps: -day}, -day, 0, false},
 		"the clock was just corrected":       {Correction{Known: true, Offset: day, Steps: -day}, 0, 0, false},
 		"a single node's clock was just set": {Correction{Steps: -day}, 0, 0, false},
+		"and then set back":                  {Correction{Steps: day}, 0, day, false},
 		"the only peer is ahead":             {Correction{Unconfirmed: true, Lead: day, Doubtful: true}, 0, day, false},
 		"the majority no longer agrees":      {Correction{Known: true, Offset: -day, Unconfirmed: true, Doubtful: true}, -day, 0, false},
 	} {

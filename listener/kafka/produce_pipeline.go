@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -92,7 +93,7 @@ const moveGrace = 5 * time.Second
 // that learns of a move sends new batches to the new leader while the former leader still holds earlier ones. The price
 // of this guess is that a producer whose state has expired is delayed until moveGrace has passed.
 func mayFollowAcrossMove(view *fsm.View, topic string, partition int32, b record.Batch) bool {
-	isRecent := func(ms int64) bool { return time.Since(time.UnixMilli(ms)).Abs() < moveGrace }
+	isRecent := func(ms int64) bool { return clustertime.Since(time.UnixMilli(ms)).Abs() < moveGrace }
 	closed := view.ClosedMoves()
 	if b.ProducerID() < 0 || b.BaseSequence() == 0 || len(closed) == 0 || !isRecent(closed[len(closed)-1].ClosedMs) {
 		return false
