@@ -38,6 +38,8 @@ type PartitionRead struct {
 	PreferredNodes []string
 	// Committed stops the read at the last stable offset, and requests the aborted ranges.
 	Committed bool
+	// HideFillers is for a client that may take a marker for a record. It gets the first record after a filler instead.
+	HideFillers bool
 
 	ReadOutcome
 

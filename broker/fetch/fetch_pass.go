@@ -169,6 +169,10 @@ func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
 	lease := inflight.Lease(ctx)
 	inUse := lease.Len()
 	err := p.readRecords(ctx, r.replica, r)
+	for err == nil && r.HideFillers && r.passFiller() && r.Offset < r.end() {
+		lease.Truncate(inUse)
+		err = p.readRecords(ctx, r.replica, r)
+	}
 	readBytes := r.Bytes()
 	if err == nil && readBytes > 0 {
 		err = p.applyIsolation(ctx, r)
@@ -185,6 +189,20 @@ func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
 		lease.Truncate(inUse)
 	}
 	p.bytes += r.Bytes()
+}
+
+// passFiller drops the batches from the first filler onwards. If that leaves none, it moves the read past the filler, and
+// returns true.
+func (r *PartitionRead) passFiller() bool {
+	for h := range r.Records.Headers() {
+		if h.Control() && h.ProducerID() == record.FillerProducerID {
+			if r.Records = r.Records.Before(h.BaseOffset()); r.Bytes() == 0 {
+				r.Offset = h.NextOffset()
+			}
+			return r.Bytes() == 0
+		}
+	}
+	return false
 }
 
 // applyIsolation updates the ends, because the log may have grown during the read. For a committed read, it also drops

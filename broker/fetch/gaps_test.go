@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // newGapsFixture returns the reader of a node that leads topic t, whose records are at the offsets 0, 2, 9, 10 and 16
@@ -55,6 +56,24 @@ func TestFetchSkipsGaps(t *testing.T) {
 			require.Equal(t, want[len(want)-1]+1, r.Records.End)
 			require.EqualValues(t, 20, r.HighWatermark)
 		}
+	}
+}
+
+func TestFetchCanHideFillers(t *testing.T) {
+	f := newFixture(t)
+	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
+	id := f.Meta.CreateTopic(t, "fillers", 1, nil).PartitionIDs[0]
+	data := func(offset int64) record.Batch {
+		b := record.Batch(brokertest.RawBatch(t, record.BuilderConfig{ProducerID: -1}, "v"))
+		b.SetBaseOffset(offset)
+		return b
+	}
+	f.Restore(t, map[uint64][]record.Batch{id: {data(0), record.NewFiller(4), record.NewFiller(6), data(7), record.NewFiller(9)}})
+	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
+	for offset, want := range map[int64][]int64{0: {0}, 1: {7}, 4: {7}, 7: {7}, 8: nil} {
+		reads := []PartitionRead{{Topic: "fillers", Offset: offset, MaxBytes: 1000, HideFillers: true}}
+		f.ReadPartitions(t.Context(), reads, 1, 1000, 0)
+		require.ElementsMatch(t, want, fetchedOffsets(t, &reads[0]), "offset %d", offset)
 	}
 }
 

@@ -19,6 +19,10 @@ const maxFetchWait = time.Minute
 // readCommitted is the isolation level of a consumer that reads only committed records.
 const readCommitted = 1
 
+// lastVersionWithoutFillers is the newest version of Fetch that kafka-go and older releases of kafka-python send. They
+// hand markers to the application as records, which it does not expect in a topic without transactions.
+const lastVersionWithoutFillers = 10
+
 // fetch handles Fetch v4-v18. It returns records from many partitions, and waits if fewer than MinBytes are available.
 // It implements sessions (KIP-227), leader epochs (KIP-320), fetching from followers (KIP-392), topic ids (KIP-516) and
 // leader hints (KIP-951). With read_committed, it stops at the last stable offset and lists the aborted transactions,
@@ -113,6 +117,7 @@ func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, re
 					Topic: name, TopicID: t.TopicID, Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: int(p.PartitionMaxBytes),
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch, AnyReplica: inZone, PreferredNodes: zoneNodes,
 					Committed: r.IsolationLevel == readCommitted, HasRack: r.Rack != "",
+					HideFillers: r.Version <= lastVersionWithoutFillers && r.IsolationLevel != readCommitted,
 				})
 				indexes = append(indexes, [2]int{len(res.Topics), j})
 			}
