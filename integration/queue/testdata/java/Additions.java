@@ -57,10 +57,11 @@ class Additions extends Scenario {
   }
 
   public String delayedDelivery() throws Exception {
-    setUp("share.delay.enable=true");
+    setUp(deadLetterTopic(), "share.delay.enable=true");
     var member = join();
     send(List.of(due(System.currentTimeMillis() + 3_600_000), due(1), due("soon"), job("k", "v")));
-    member.drain("1-3:1");
+    member.drain("1:1 3:1");
+    deadLetters(1); // The due time of the third job is malformed.
     long at = System.currentTimeMillis() + 3000;
     send(producer("compression.type=gzip"), List.of(due(at)));
     member.expect("4:1");
