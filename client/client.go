@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -30,6 +32,9 @@ type Client struct {
 	token     grpc.DialOption
 	cluster   *expectedCluster
 	metrics   *metrics
+	// resetLog reports the offsets that were out of range. It does not discard them by default, because nothing else
+	// tells the application that it has missed records.
+	resetLog *slog.Logger
 	// ctx is canceled by Close. It is the parent context of all background work.
 	ctx    context.Context //nolint:containedctx // scoped to the client, not to a request
 	cancel context.CancelFunc
@@ -63,6 +68,7 @@ func New(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("client config: %w", err)
 	}
+	resetLog := cmp.Or(cfg.Logger, slog.Default())
 	cfg = cfg.withDefaults()
 	transport, err := secure.Credentials(cfg.TLS, certs.ClientFiles(cfg.TLSFiles), cfg.Logger)
 	if err != nil {
@@ -78,7 +84,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Client{
-		cfg: cfg, transport: transport, token: token, metrics: m, ctx: ctx, cancel: cancel,
+		cfg: cfg, transport: transport, token: token, metrics: m, resetLog: resetLog, ctx: ctx, cancel: cancel,
 		conns: make(map[string]*conn), addrs: make(map[string]string),
 		topics: make(map[string]*topicMeta), leaders: make(map[uint32]string), refreshes: make(map[string]*refreshCall),
 		listed: make(map[string]bool), evictedAt: time.Now(), cluster: newExpectedCluster(cfg.ClusterID),

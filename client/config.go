@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/streamhouse/streamhouse/internal/certs"
 )
 
 const (
@@ -44,8 +46,11 @@ type Config struct {
 	TLSFiles TLSFiles
 	// Token is the token that authenticates the user. TokenFile is the path of a file that contains the token; set at
 	// most one of the two. The file is reloaded every second, so the token can be rotated without a restart. Without
-	// TLS, the token is sent in plaintext.
+	// TLS, the client sends the token only to this machine.
 	Token, TokenFile string
+	// AllowPlaintext lets the token cross the network without TLS. Set it if something else encrypts the connections,
+	// such as a service mesh. The environment variable STREAMHOUSE_ALLOW_PLAINTEXT=true has the same effect.
+	AllowPlaintext bool
 	// RequestTimeout is the timeout, including retries, for a call whose context has no deadline. The default is 30 s.
 	RequestTimeout time.Duration
 	// DialTimeout is the timeout for establishing one connection. The default is 3 s.
@@ -55,7 +60,8 @@ type Config struct {
 	// MetadataMaxAge is how long the client caches a topic's partitions and leaders. A failed request also triggers a
 	// refresh. The default is 1 minute.
 	MetadataMaxAge time.Duration
-	// Logger receives messages about retried errors and rebalances. By default they are discarded.
+	// Logger receives messages about retried errors and rebalances. By default they are discarded, except for the
+	// warning that a consumer's offset was out of range, which goes to [slog.Default].
 	Logger *slog.Logger
 	// Registerer, if not nil, registers the client's metrics, whose names start with streamhouse_client_. Two open
 	// clients cannot share a registerer.
@@ -82,8 +88,12 @@ type TLSFiles struct {
 // Validate returns a [*ConfigError] for the first invalid field, or nil.
 func (c Config) Validate() error {
 	for _, addr := range c.Addrs {
-		if _, _, err := net.SplitHostPort(addr); err != nil {
+		host, _, err := net.SplitHostPort(addr)
+		if err != nil {
 			return configError("Addrs", "%q must be HOST:PORT", addr)
+		}
+		if c.Dial == nil && c.keepsTokenLocal() && !certs.IsThisMachine(host) {
+			return configError("Addrs", "%s", plaintextTokenError(addr))
 		}
 	}
 	const maxClientIDBytes = 249
@@ -117,6 +127,9 @@ func (c Config) withDefaults() Config {
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
+	}
+	if c.keepsTokenLocal() {
+		c.Dial = dialOnlyThisMachine(c.Dial)
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -1,8 +1,10 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -202,6 +204,19 @@ func TestOffsetOutOfRangeReset(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMissedRecordsAreLoggedWithoutALogger(t *testing.T) {
+	var text bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&text) // The default logger of slog writes there.
+	f := newFixture(t, 1)
+	f.fill(t, 1, 9)
+	f.cluster.Trim("t", 0, 5)
+	r := f.consumer(t, client.ConsumerConfig{Partitions: []client.TopicPartition{t0}, MaxPollRecords: 1})
+	require.NoError(t, r.Seek(t0, 1))
+	require.Equal(t, []string{"5"}, values(poll(t, r, 1)))
+	require.Regexp(t, `offset is out of range.* offset=1 log_start_offset=5`, text.String())
 }
 
 func TestNoCommittedOffset(t *testing.T) {

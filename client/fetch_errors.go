@@ -94,7 +94,7 @@ func (r *Consumer) handleOutOfRangeLocked(c *cursor, err error) bool {
 		resetTo = end
 	case ResetEarliest:
 	}
-	r.c.cfg.Logger.Warn("offset is out of range; resetting the position", "partition", p.String(), "offset", p.fetchOffset,
+	r.c.resetLog.Warn("offset is out of range; resetting the position", "partition", p.String(), "offset", p.fetchOffset,
 		"log_start_offset", start, "high_watermark", end, "reset", resetTo)
 	r.seekLocked(p, resetTo)
 	return true

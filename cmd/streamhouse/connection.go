@@ -102,6 +102,7 @@ func (c *connection) openWithTimeout(a *app, requestTimeout time.Duration) (*cli
 		return nil, err
 	}
 	cfg.TLSFiles, cfg.TokenFile, cfg.Token = client.TLSFiles(t.tls), t.tokenFile, t.token
+	cfg.AllowPlaintext = true // guardSecrets has decided that, with messages that name the command's flags.
 	return client.New(cfg)
 }
 

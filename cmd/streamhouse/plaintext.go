@@ -13,7 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/certs"
 )
 
-const envAllowPlaintext = "STREAMHOUSE_ALLOW_PLAINTEXT"
+const envAllowPlaintext = certs.EnvAllowPlaintext
 
 // plaintextHint ends the errors about a secret that would cross the network without encryption.
 const plaintextHint = "add --" + profile.AllowPlaintext + " if something else encrypts the connection, such as a service mesh"
@@ -48,7 +48,7 @@ func (c *connection) guardSecrets(t *target, dial dialFunc) (dialFunc, error) {
 		return dial, err
 	}
 	check := func(addr string) error {
-		if host, _, _ := net.SplitHostPort(addr); isThisMachine(host) {
+		if host, _, _ := net.SplitHostPort(addr); certs.IsThisMachine(host) {
 			return nil
 		}
 		return fmt.Errorf("the connection to %s has no TLS, so it would reveal the %s; add --tls-ca, or %s", addr, secret, plaintextHint)
@@ -67,11 +67,4 @@ func (c *connection) guardSecrets(t *target, dial dialFunc) (dialFunc, error) {
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}, nil
-}
-
-// isThisMachine reports whether a connection to host stays on loopback. No name but localhost counts, because others
-// may resolve differently when they are dialed.
-func isThisMachine(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "" || strings.EqualFold(host, "localhost") || ip.IsLoopback() || ip.IsUnspecified()
 }

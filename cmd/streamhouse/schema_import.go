@@ -105,7 +105,7 @@ func (f *schemaImportFlags) source(a *app, address string) (*schemaimport.Source
 		return nil, fmt.Errorf("TLS files for the source: %w", err)
 	}
 	if base.Scheme != "https" && cfg.Password+cfg.Token != "" {
-		if isThisMachine(base.Hostname()) {
+		if certs.IsThisMachine(base.Hostname()) {
 			cfg.Dial = new(net.Dialer).DialContext // This bypasses any HTTP proxy, which would see the credentials.
 		} else if err := f.checkPlaintextSource(a); err != nil {
 			return nil, err

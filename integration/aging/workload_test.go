@@ -53,7 +53,7 @@ type endpoints struct {
 
 func (e endpoints) connect(t *testing.T, id, token string) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Config{Addrs: e.grpc, Dial: e.dial, ClientID: id, Token: token})
+	c, err := client.New(client.Config{Addrs: e.grpc, Dial: e.dial, ClientID: id, Token: token, AllowPlaintext: true})
 	require.NoError(t, err)
 	return c
 }
