@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -146,6 +147,9 @@ printed once. Connections that are already authenticated stay open.`,
 // printSecret prints a result as printResult does. Unless the format is JSON, it first writes a non-empty secret to
 // stdout on its own line.
 func (a *app) printSecret(format output.Format, v any, secret, text string) error {
+	if secret != "" {
+		a.makeOutputPrivate()
+	}
 	if secret != "" && format != output.JSON {
 		if _, err := fmt.Fprintln(a.stdout, secret); err != nil {
 			return err
@@ -155,6 +159,21 @@ func (a *app) printSecret(format output.Format, v any, secret, text string) erro
 	return a.printResult(format, v, "%s", text)
 }
 
+// makeOutputPrivate restricts stdout to its owner if it is a file that everyone can read, as a shell creates it with
+// the usual umask. A file that only its group shares was prepared for that, and keeps its mode.
+func (a *app) makeOutputPrivate() {
+	f, ok := a.stdout.W.(*os.File)
+	if !ok {
+		return
+	}
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() || info.Mode().Perm()&0o004 == 0 {
+		return
+	}
+	if err := f.Chmod(0o600); err != nil { // The secret is already in effect, so withholding it would lose it.
+		a.logf("warning: every user of this machine can read the output: %v", err)
+	}
+}
+
 func (a *app) userDelete() *cobra.Command {
 	var c connection
 	return c.withFlags(&cobra.Command{
@@ -162,7 +181,8 @@ func (a *app) userDelete() *cobra.Command {
 		Short: "Delete a user",
 		Long: `Delete a user along with its password, tokens, quotas and allow ACLs. The cluster rejects
 certificates and JWTs with the user's name until you create the user again. Deny ACLs remain,
-and so do the ACLs that a mirror copies.`,
+and so do the ACLs that a mirror copies. Below feature level 20, a deletion revokes no
+certificate or JWT, so disable the user instead.`,
 		Example: "  streamhouse user delete bob",
 		Args:    exactArgs("NAME"),
 		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
