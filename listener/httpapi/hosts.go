@@ -16,8 +16,8 @@ import (
 // In DNS rebinding, a site points its own name at the node's address, so that the browser treats the two as one origin.
 // Only the Host header reveals that.
 type Hosts struct {
-	// Listed is the value of --http-hosts. Without it, the node cannot know all of its names beyond loopback, so it
-	// checks only the connections that arrive on loopback.
+	// Listed is the value of --http-hosts. Without it, the node cannot know all of its names beyond loopback, so there
+	// it checks only the requests of browsers, and applications keep their access.
 	Listed []string
 	// Advertised holds the hosts in the addresses that the node advertises.
 	Advertised []string
@@ -31,7 +31,9 @@ func (h Hosts) Check(r *http.Request, a *auth.Authorizer, peer auth.Caller) erro
 	if h.contains(name) || peer.Encrypted() || a.MustAuthenticate(peer) {
 		return nil
 	}
-	if local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); len(h.Listed) == 0 && (!ok || !isLoopback(local.String())) {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	checksAllClients := len(h.Listed) > 0 || ok && isLoopback(local.String())
+	if !isBrowserWithoutTLS(r) && (!checksAllClients || isScrape(r)) {
 		return nil
 	}
 	return reason.New(reason.PermissionDenied,
@@ -46,4 +48,19 @@ func (h Hosts) contains(name string) bool {
 	}
 	matches := func(host string) bool { return hostName(host) == name }
 	return slices.ContainsFunc(h.Listed, matches) || slices.ContainsFunc(h.Advertised, matches)
+}
+
+// isBrowserWithoutTLS reports whether a browser has sent a request to an http:// URL that does not name loopback, as
+// it does in DNS rebinding. A page can change Accept-Language but cannot remove it, and cannot add Sec-Fetch-Mode,
+// which browsers omit for such a URL. The fetch of Node.js sends both headers, and most other libraries send neither.
+func isBrowserWithoutTLS(r *http.Request) bool {
+	return len(r.Header.Values("Accept-Language")) > 0 && r.Header.Get("Sec-Fetch-Mode") == ""
+}
+
+// isScrape reports whether a request asks for the metrics in the way that monitoring agents do. They often find a node
+// under a name that the node does not know.
+func isScrape(r *http.Request) bool {
+	accept := r.Header.Get("Accept")
+	return r.URL.Path == "/metrics" && (r.Header.Get("X-Prometheus-Scrape-Timeout-Seconds") != "" ||
+		strings.Contains(accept, "text/plain") || strings.Contains(accept, "application/openmetrics-text"))
 }
