@@ -148,6 +148,9 @@ func (a *Authorizer) decide(c *call, check accessCheck) *denial {
 	p, err := c.principal(s)
 	if c.anonymous() && (needsCredentials || !s.AdmitsAnonymous(c.host)) {
 		err = errNoCredentials
+		if c.proxyCertificate {
+			err = errProxyCertificate
+		}
 	}
 	if err != nil {
 		return &denial{accessCheck: check, err: err, user: p.User, enforced: enforced || needsCredentials}
@@ -163,6 +166,9 @@ func (a *Authorizer) decide(c *call, check accessCheck) *denial {
 }
 
 var errNoCredentials = reason.Sentinel(reason.Unauthenticated, "the request has no credentials; use a client certificate, a token or SASL")
+
+var errProxyCertificate = reason.Sentinel(reason.Unauthenticated,
+	"a proxy has forwarded the request, so the client certificate does not identify its caller; send a token, or sign in")
 
 // rejects reports whether the request must be rejected. The receiver may be nil.
 func (d *denial) rejects() bool { return d != nil && d.enforced }

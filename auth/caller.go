@@ -29,6 +29,9 @@ type Caller struct {
 	login       *access.User // the user as it was when the password was verified
 	sasl        saslSession
 
+	// proxyCertificate is set if the connection's certificate is ignored, because it belongs to a reverse proxy.
+	proxyCertificate bool
+
 	// forwarded is set if another node has authenticated the client. forwardedUser is empty for an anonymous client.
 	forwarded     bool
 	forwardedUser string
@@ -45,6 +48,15 @@ func SocketCaller() Caller { return Caller{socket: true} }
 
 // Encrypted reports whether the caller's connection uses TLS.
 func (c Caller) Encrypted() bool { return c.encrypted }
+
+// BehindProxy returns a copy of c for a visitor of the reverse proxy that c identifies. The visitor does not get the
+// proxy's certificate.
+func (c Caller) BehindProxy() Caller {
+	if c.certificate != nil {
+		c.certificate, c.proxyCertificate = nil, true
+	}
+	return c
+}
 
 func hostOf(addr net.Addr) string {
 	if addrPort, err := netip.ParseAddrPort(addr.String()); err == nil {

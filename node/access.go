@@ -53,7 +53,7 @@ type httpAccess struct {
 }
 
 func httpCallContext(c net.Conn, r *http.Request, method string) context.Context {
-	return auth.WithCall(r.Context(), callerOf(c).WithHeader(r.Header.Get("Authorization")), method)
+	return auth.WithCall(r.Context(), httpapi.RequestCaller(callerOf(c), r).WithHeader(r.Header.Get("Authorization")), method)
 }
 
 // Host implements httpAuthorizer.

@@ -73,8 +73,7 @@ ingress:
   host: ""
   # Name of a secret with the tls.crt and tls.key of that host. Defaults to the controller's own certificate.
   tlsSecret: ""
-  # Required. Name of a secret with only the ca.crt that signed the nodes' certificate. If the secret also had a key,
-  # every visitor would act as the owner of that key.
+  # Required. Name of a secret with only the ca.crt that signed the nodes' certificate.
   caSecret: ""
   # Namespace of the controller. The network policy lets its pods connect to the HTTP port.
   controllerNamespace: ingress-nginx

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -25,8 +26,8 @@ http {
 	%s
 }`
 
-// startProxied starts a node that enforces ACLs, and returns the URLs of three proxies in front of it. One has the
-// configuration from the manual, and each of the others has a mistake that the manual warns of.
+// startProxied starts a node that enforces ACLs, and returns a token and the URLs of three proxies in front of it.
+// One has the configuration from the manual, one lacks TLS, and one has the administrator's certificate.
 func startProxied(t *testing.T, root string) map[string]string {
 	t.Helper()
 	const prefix = "/streamhouse"
@@ -43,7 +44,10 @@ func startProxied(t *testing.T, root string) map[string]string {
 		startNginx(t, addr, strings.Replace(example, listen, "listen "+addr+options, 1))
 		return addr + prefix
 	}
+	token, _, err := client.NewAdmin(c.Client(client.Config{})).CreateToken(t.Context(), "test", "", 0)
+	require.NoError(t, err)
 	return map[string]string{
+		"token":      token,
 		"secure":     "https://" + start(" ssl;"),
 		"plain":      "http://" + start(";"),
 		"privileged": "https://" + start(fmt.Sprintf(" ssl; proxy_ssl_certificate %q; proxy_ssl_certificate_key %q;", admin.Cert, admin.Key)),

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -52,10 +53,15 @@ func isLoopback(addr string) bool {
 	return err == nil && a.Addr().IsLoopback()
 }
 
-// isForwarded reports whether a reverse proxy has marked the request.
-func isForwarded(r *http.Request) bool {
-	return slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"},
-		func(name string) bool { return r.Header.Get(name) != "" })
+// RequestCaller returns the caller of a request that has arrived on the connection of peer. If a reverse proxy has
+// forwarded the request, the certificate is the proxy's, and must not give its permissions to every visitor.
+// X-Forwarded-Proto alone does not count, because a sidecar adds it to the requests of its own application.
+func RequestCaller(peer auth.Caller, r *http.Request) auth.Caller {
+	if slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"},
+		func(name string) bool { return r.Header.Get(name) != "" }) {
+		return peer.BehindProxy()
+	}
+	return peer
 }
 
 // isInsecureOrigin reports whether a request comes from a page for which no browser stores a Secure cookie.

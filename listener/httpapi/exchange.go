@@ -72,7 +72,7 @@ func (x *exchange) serve(ctx context.Context, handler func(context.Context) erro
 // identify determines the caller. A token takes precedence over a session, and a session over a certificate. A cookie
 // without a valid session is ignored, so that it cannot lock a user out.
 func (x *exchange) identify(ctx context.Context) {
-	x.peer = x.s.cfg.CallerOf(x.r)
+	x.peer = RequestCaller(x.s.cfg.CallerOf(x.r), x.r)
 	if x.caller = x.peer.WithHeader(x.r.Header.Get("Authorization")); x.caller != x.peer {
 		return
 	}

@@ -59,7 +59,8 @@ func (s *Server) getSession(ctx context.Context, _ *noInput) (*Session, error) {
 	out := &Session{
 		NodeID: s.cfg.NodeID, Version: s.cfg.Version, SecurityMode: string(s.auth.Mode()), User: p.User, Admin: p.Admin,
 		SignedIn: x.session != nil, LoginRequired: s.auth.MustAuthenticate(x.caller), PasswordLogin: x.acceptsPassword(),
-		ProxyIdentity: err == nil && x.caller == x.peer && p.User != access.Anonymous && isForwarded(x.r), ClusterName: s.cfg.ClusterName,
+		ProxyIdentity: err == nil && x.caller == x.peer && p.User != access.Anonymous && x.r.Header.Get("X-Forwarded-Proto") != "",
+		ClusterName:   s.cfg.ClusterName,
 	}
 	if s.started.Load() && !out.LoginRequired {
 		out.GRPCAddr, out.KafkaAddr = s.backend.GRPCAddr, s.backend.KafkaAddr

@@ -61,6 +61,8 @@ export interface Proxied {
   secure: string;
   plain: string;
   privileged: string;
+  /** A token of the administrator. */
+  token: string;
 }
 
 /** proxy starts another cluster on its first call. It has TLS, enforces ACLs, and is behind nginx. */

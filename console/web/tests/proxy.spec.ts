@@ -1,5 +1,5 @@
 // The console and the API behind nginx, with the configuration from docs/operating/reverse-proxy.md.
-import type { APIRequestContext, Page } from "@playwright/test";
+import type { Page } from "@playwright/test";
 import { launchOptions } from "./chromium";
 import { proxy } from "./cluster";
 import { button, cells, expect, field, link, test, title, visit } from "./page";
@@ -13,11 +13,6 @@ test.use({
   },
 });
 
-async function createToken(request: APIRequestContext): Promise<string> {
-  const response = await request.post(`${(await proxy()).privileged}/api/v1/users/test/tokens`, { data: {} });
-  return ((await response.json()) as { secret: string }).secret;
-}
-
 async function signIn(page: Page, url: string, token: string): Promise<void> {
   await visit(page, url);
   await field(page, "Token").fill(token);
@@ -25,8 +20,7 @@ async function signIn(page: Page, url: string, token: string): Promise<void> {
 }
 
 test("sign in, page, tail and write below a path prefix", async ({ page, request }) => {
-  const { secure } = await proxy();
-  const token = await createToken(request);
+  const { secure, token } = await proxy();
   const send = async (method: string, path: string, data: object): Promise<void> => {
     await expect(
       await request.fetch(`${secure}/api/v1${path}`, { method, data, headers: { Authorization: `Bearer ${token}` } }),
@@ -64,13 +58,14 @@ test("sign in, page, tail and write below a path prefix", async ({ page, request
   await expect(title(page)).toHaveText("Sign in");
 });
 
-test("a proxy without TLS is named as the cause of a failed login", async ({ page, request }) => {
-  await signIn(page, (await proxy()).plain.replace("127.0.0.1", "logs.test"), await createToken(request));
+test("a proxy without TLS is named as the cause of a failed login", async ({ page }) => {
+  const { plain, token } = await proxy();
+  await signIn(page, plain.replace("127.0.0.1", "logs.test"), token);
   await expect(page.getByText("This page was loaded over plain HTTP")).toBeVisible();
   await expect(button(page, "Use a password")).toBeHidden();
 });
 
-test("a proxy that presents a client certificate gets a warning", async ({ page }) => {
+test("the visitors of a proxy that has a client certificate must sign in", async ({ page }) => {
   await visit(page, (await proxy()).privileged);
-  await expect(page.getByText("every visitor acts as test")).toBeVisible();
+  await expect(title(page)).toHaveText("Sign in");
 });
