@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/disk"
@@ -35,7 +36,7 @@ const (
 	setModeInterval  = 200 * time.Millisecond
 )
 
-var errModeNotChosen = errors.New("this node ran on loopback or with --insecure, and the cluster's security mode is off, " +
+var errModeNotChosen = errors.New("this node ran on loopback or with --insecure, or starts a recovered cluster, and the security mode is off, " +
 	"so on the network it would ignore all ACLs; set --initial-security to enforce, observe or off")
 
 func readExposure(dataDir string) exposure {
@@ -67,13 +68,36 @@ func (n *Node) holdClientsIfMoved(context.Context, *stack) error {
 		n.recordExposure(exposureTrusted)
 	case previous == exposureTrusted, previous == exposureUnknown && id.IsOnlyVoter():
 		n.metadata.modeChosen = make(chan struct{})
+	case previous == exposureUnknown && n.leavesPeersOnLoopback(&id):
+		n.recordExposure(exposureTrusted) // The peers may move too, which would overwrite the evidence.
+		n.metadata.modeChosen = make(chan struct{})
 	default:
 		n.recordExposure(exposureNetwork)
 	}
 	return nil
 }
 
-// chooseMode ends the wait of holdClientsIfMoved. It stops the node if the mode is off and the operator has not chosen
+// leavesPeersOnLoopback reports whether the node last knew all other nodes under loopback addresses, and now advertises
+// another address to them. Unlike leavesLoopback, it needs no quorum.
+func (n *Node) leavesPeersOnLoopback(id *bootstrap.Identity) bool {
+	for _, p := range id.Peers {
+		if !config.AllLoopback(p.RaftAddr, p.GossipAddr) {
+			return false
+		}
+	}
+	return len(id.Peers) > 0 && !config.AllLoopback(n.cfg.Advertised(n.cfg.RaftAddr), n.cfg.Advertised(n.cfg.GossipAddr))
+}
+
+// holdClientsIfACLsAreIgnored treats a recovery as a move to the network if the cluster has ACLs and the mode off,
+// because the lost nodes may have run on loopback. No client reads modeChosen before the metadata group is open.
+func (n *Node) holdClientsIfACLsAreIgnored(recovered *fsm.View) {
+	if s := recovered.Access(); n.cfg.OnNetwork() && s.Mode() == access.Off && len(s.ACLs()) > 0 {
+		n.recordExposure(exposureTrusted)
+		n.metadata.modeChosen = make(chan struct{})
+	}
+}
+
+// chooseMode ends the wait of the clients. It stops the node if the mode is off and the operator has not chosen
 // one. The only voter finds that out before it registers its new addresses, which would overwrite the evidence of its
 // move. Other nodes need the rest of their components to catch up, so they decide in the background.
 func (n *Node) chooseMode(ctx context.Context, st *stack) error {

@@ -11,9 +11,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/certs/issue"
+	"github.com/streamhouse/streamhouse/storage/object"
 )
 
 // networkHost is an address that is not on loopback. Nothing listens on it or dials it.
@@ -113,6 +117,52 @@ func TestMoveToTheNetworkRequiresAMode(t *testing.T) {
 	}
 }
 
+func TestRecoveryOnTheNetworkRequiresAModeIfItWouldIgnoreACLs(t *testing.T) {
+	t.Parallel()
+	deny := access.ACL{User: "bob", Type: access.Topics, Name: "payroll", Operation: access.Read, Deny: true}
+	for name, acls := range map[string][]access.ACL{"with ACLs": {deny}, "without ACLs": nil} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, dir := auth.WithCall(t.Context(), auth.SocketCaller(), ""), t.TempDir()
+			lost := newMovingNode(t, "n1", dir)
+			lost.restart(t)
+			lost.requireServes(t, access.Off)
+			require.NoError(t, lost.auth.Admin().CreateUser(ctx, "bob", false))
+			if len(acls) > 0 {
+				_, err := lost.auth.Admin().ChangeACLs(ctx, nil, acls)
+				require.NoError(t, err)
+			}
+			require.Eventually(t, func() bool {
+				backup := lost.checkpointer.LastBackup()
+				return backup != nil && backup.Access() == lost.Metadata().Access()
+			}, waitTimeout, pollInterval)
+			lost.stop()
+
+			store := lost.Node.cfg.ObjectStore
+			bucket, err := object.Open(ctx, store)
+			require.NoError(t, err)
+			cluster, err := bootstrap.RecoverableCluster(ctx, bucket, store)
+			require.NoError(t, err)
+			plan, err := recovery.NewPlan(ctx, bucket, cluster)
+			require.NoError(t, err)
+			require.NoError(t, plan.Execute(ctx, bucket))
+
+			m := newMovingNode(t, "n2", dir)
+			if len(acls) == 0 {
+				m.restart(t, "network")
+				m.requireServes(t, access.Off)
+				return
+			}
+			for range 2 {
+				m.restart(t, "network")
+				require.ErrorIs(t, m.waitExit(), errModeNotChosen)
+			}
+			m.restart(t, "network", "initial-security=enforce")
+			m.requireServes(t, access.Enforce)
+		})
+	}
+}
+
 func TestUpgradeKeepsTheModeOfANodeOnTheNetwork(t *testing.T) {
 	t.Parallel()
 	for _, advertised := range []string{networkHost, "127.0.0.1"} {
@@ -149,4 +199,26 @@ func TestFollowerThatMovesToTheNetworkRequiresAMode(t *testing.T) {
 	require.False(t, held.CaughtUp(), "clients must wait for the choice")
 	close(held.modeChosen)
 	require.True(t, held.CaughtUp())
+}
+
+func TestClusterThatLeavesLoopbackInAnUpgradeRequiresAMode(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	first, second := newMovingNode(t, "n1", dir), newMovingNode(t, "n2", dir)
+	first.restart(t)
+	first.requireServes(t, access.Off)
+	second.flags["join"] = first.flags["gossip-addr"]
+	second.restart(t)
+	second.requireServes(t, access.Off)
+	second.stop()
+
+	// The node only decides, because nothing could reach it at its new addresses.
+	for raftHost, want := range map[string]exposure{networkHost: exposureTrusted, "127.0.0.1": exposureNetwork} {
+		second.forgetExposure(t)
+		n := &Node{cfg: second.Node.cfg, identity: second.identity, log: second.log}
+		n.cfg.GRPCAddr, n.cfg.RaftAddr = networkHost+":50051", raftHost+":7000"
+		require.NoError(t, n.holdClientsIfMoved(t.Context(), nil))
+		require.Equal(t, want == exposureTrusted, n.metadata.awaitsMode(), raftHost)
+		require.Equal(t, want, readExposure(n.cfg.DataDir), raftHost)
+	}
 }

@@ -325,7 +325,7 @@ func (n *Node) bootstrapConfig() bootstrap.Config {
 	return bootstrap.Config{
 		NodeID: n.cfg.NodeID, ClusterName: n.cfg.ClusterName, DataDir: n.cfg.DataDir, ObjectStore: n.cfg.ObjectStore,
 		Shards: n.cfg.Shards, AutoShards: n.cfg.AutoShards, SecurityMode: n.cfg.InitialSecurity, BootstrapExpect: n.cfg.BootstrapExpect, Listeners: n.listeners,
-		Identity: n.identity, Gossip: n.gossip, Peers: n.peers, Bucket: n.bucket,
+		Identity: n.identity, Gossip: n.gossip, Peers: n.peers, Bucket: n.bucket, OnRecovery: n.holdClientsIfACLsAreIgnored,
 		OnWait: func(dependency string) { n.waitingFor.Store(&dependency) }, Logger: n.log.With("logger", "node"),
 	}
 }

@@ -236,6 +236,9 @@ func (f *bootstrapper) startRecovered(ctx context.Context) (done bool, err error
 	if view, err = view.WithInitialMode(f.cfg.SecurityMode); err != nil {
 		return false, err
 	}
+	if f.cfg.OnRecovery != nil {
+		f.cfg.OnRecovery(view)
+	}
 	replicaID := newReplicaID(id.NodeID)
 	if err := f.files.CreateFrom(replicaID, f.raftAddr, view); err != nil {
 		return false, err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cluster/gossip"
 	"github.com/streamhouse/streamhouse/cluster/peer"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -31,5 +32,7 @@ type Config struct {
 	Bucket   object.Bucket
 	// OnWait is called with a description of what the node is waiting for.
 	OnWait func(thing string)
-	Logger *slog.Logger
+	// OnRecovery is called with the metadata of a recovered cluster before this node starts it. It may be nil.
+	OnRecovery func(*fsm.View)
+	Logger     *slog.Logger
 }
