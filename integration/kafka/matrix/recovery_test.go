@@ -3,6 +3,7 @@ package matrix_test
 import (
 	"context"
 	"os/exec"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -46,7 +47,7 @@ func TestConsumersCrossAnOffsetGap(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	c.Start()
 	c.WaitInSync(timeout)
-	want := append(old[:1], write("new")...)
+	want := slices.Concat(old[:1], write("new"))
 	require.EqualValues(t, 1+fsm.OffsetGap, want[1].offset)
 
 	admin := shclient.NewAdmin(c.Client(shclient.Config{}))
