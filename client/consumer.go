@@ -74,8 +74,8 @@ func NewConsumer(c *Client, cfg ConsumerConfig) (*Consumer, error) {
 // are available. If ctx is done first, it returns the context's error. Keys, values and headers remain valid
 // indefinitely, but they keep the whole fetch response in memory.
 //
-// Calling Poll marks the records returned by earlier calls as processed. Rebalances and their callbacks run inside
-// Poll.
+// Calling Poll marks the records returned by earlier calls as processed, even if ctx is done. Rebalances and their
+// callbacks run inside Poll.
 //
 // The consumer retries transient errors indefinitely and does not return them. Poll may be called again after any error
 // except [ErrClosed]. An error that affects one partition is a [*PartitionError], and the consumer keeps reading the
@@ -91,14 +91,21 @@ func NewConsumer(c *Client, cfg ConsumerConfig) (*Consumer, error) {
 //
 // Canceling ctx loses no records; the next call returns them.
 func (r *Consumer) Poll(ctx context.Context) ([]Record, error) {
-	if err := r.acquire(ctx, r.pollLock); err != nil {
-		return nil, err
+	select {
+	case r.pollLock <- struct{}{}:
+	default:
+		if err := r.acquire(ctx, r.pollLock); err != nil {
+			return nil, err
+		}
 	}
 	defer func() { <-r.pollLock }()
 	if err := r.beginPoll(); err != nil {
 		return nil, err
 	}
 	defer r.endPoll()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	for {
 		if err := r.rebalance(ctx); err != nil {
 			return nil, err
@@ -205,9 +212,12 @@ func sortPartitions(tps []TopicPartition) []TopicPartition {
 	return tps
 }
 
-// Close commits the records that Poll has returned (unless ManualCommit is set), leaves the group, and stops the
-// background goroutines. It interrupts a concurrent Poll and waits for it to return. A static member keeps its
-// partitions until its session expires.
+// Close commits the processed records (unless ManualCommit is set), leaves the group, and stops the background
+// goroutines. It interrupts a concurrent Poll and waits for it to return. A static member keeps its partitions until
+// its session expires.
+//
+// Close also runs after a failure, so it does not mark the records of the last Poll as processed. Call
+// [Consumer.Commit] first if they are, or the group receives them again.
 //
 // Close returns an error if the commit or the leave request failed, and [ErrNotOwned] if partitions were lost since the
 // last Poll. The consumer is closed in either case. Calling Close again has no effect.

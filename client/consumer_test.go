@@ -263,15 +263,24 @@ func TestAutoCommit(t *testing.T) {
 	first := int64(len(pollOnce(t, r)))
 	require.Never(t, func() bool { return f.cluster.Offset("g", "t", 0) > 0 }, 100*time.Millisecond, 10*time.Millisecond,
 		"records should not be committed before the next Poll")
-	total := first + int64(len(pollOnce(t, r)))
+	pollOnce(t, r)
 	require.Eventually(t, func() bool { return f.cluster.Offset("g", "t", 0) == first }, 10*time.Second, time.Millisecond)
 	require.NoError(t, r.Close(t.Context()))
 	require.NoError(t, r.Close(t.Context()))
-	require.Equal(t, total, f.cluster.Offset("g", "t", 0), "Close should commit")
+	require.Equal(t, first, f.cluster.Offset("g", "t", 0), "the application may have failed in the records of the last Poll")
 	require.Empty(t, f.cluster.Members("g"), "Close should leave the group")
 	_, err := r.Poll(t.Context())
 	require.ErrorIs(t, err, client.ErrClosed)
-	require.Equal(t, numbers(10)[total:], values(poll(t, f.consumer(t, cfg), int(10-total))))
+
+	cfg.AutoCommitInterval = time.Hour
+	r = f.consumer(t, cfg)
+	require.Equal(t, numbers(10)[first:], values(poll(t, r, int(10-first))))
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err = r.Poll(canceled)
+	require.ErrorIs(t, err, context.Canceled)
+	require.NoError(t, r.Close(t.Context()))
+	require.EqualValues(t, 10, f.cluster.Offset("g", "t", 0), "Close should commit what the last Poll has confirmed")
 }
 
 func TestManualCommit(t *testing.T) {
@@ -467,6 +476,6 @@ func TestConsumeCompactedTopic(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 7-offset, lag)
 	}
-	require.NoError(t, r.Close(t.Context()))
+	require.NoError(t, r.Commit(t.Context()))
 	require.EqualValues(t, 8, f.cluster.Offset("g", "t", 0))
 }

@@ -118,8 +118,11 @@ func ExampleConsumer() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for ctx.Err() == nil {
-		records, err := r.Poll(ctx)
+	for {
+		records, err := r.Poll(ctx) // marks the records of the previous Poll as processed
+		if errors.Is(err, context.Canceled) {
+			break
+		}
 		if err != nil {
 			log.Print(err) // Poll can be called again after an error
 			continue
@@ -131,7 +134,7 @@ func ExampleConsumer() {
 			cancel() // end the example
 		}
 	}
-	if err := r.Close(context.Background()); err != nil { // Close commits the polled records and leaves the group
+	if err := r.Close(context.Background()); err != nil { // Close commits the processed records and leaves the group
 		log.Fatal(err)
 	}
 	// Output:

@@ -283,10 +283,9 @@ func (r *Consumer) dropAll() {
 	r.dropAllLocked()
 }
 
-// leave commits the records that Poll has returned, unless ManualCommit is set, and leaves the group.
+// leave commits the processed records, unless ManualCommit is set, and leaves the group.
 func (r *Consumer) leave(ctx context.Context) error {
 	r.mu.Lock()
-	r.markAllProcessedLocked()
 	owned := slices.Collect(maps.Values(r.partitions))
 	r.mu.Unlock()
 	var errs []error
