@@ -53,6 +53,23 @@ func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.
 	return reason.New(reason.ConfirmationRequired, "%s needs a confirmation, because topic %s can permanently lose %s", change, t.Name, effect)
 }
 
+// checkOutlivesRetention rejects an unconfirmed restore that retention would defeat. Any topic that has reached its
+// retention loses the records that expired while it was in the trash, which must not get in the way of an urgent
+// repair.
+func checkOutlivesRetention(plan *restorePlan, expiring int64) error {
+	var uploaded int64
+	for p := range plan.view.PartitionsOf(plan.trashed) {
+		uploaded += p.CountOffsets(p.LogStart, p.NextBase())
+	}
+	inTrash := clustertime.Since(time.UnixMilli(plan.trashed.Deletion.DeletedMs))
+	if expiring == 0 || expiring <= uploaded/2 && !plan.restored.EffectiveConfig().ExceedsHalfTheRetention(inTrash) {
+		return nil
+	}
+	return reason.New(reason.ConfirmationRequired,
+		"the restore needs a confirmation or a higher retention, because about %d of the %d uploaded records of topic %s would expire immediately",
+		expiring, uploaded, plan.trashed.Name)
+}
+
 // countOffsets returns how many offsets a topic has outside its gaps. It queries the leaders, because records may await
 // their upload. known is false if one of them did not respond.
 func (a *Topics) countOffsets(ctx context.Context, view *fsm.View, t *fsm.Topic) (offsets int64, known bool) {

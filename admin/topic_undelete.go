@@ -45,6 +45,9 @@ func (a *Topics) UndeleteTopic(ctx context.Context, r *streamhousev1.UndeleteTop
 		if err := a.checkKeepsRecords(ctx, plan.trashed, &metav1.AlterTopic{SetConfig: plan.command.GetSetConfig()}); err != nil {
 			return nil, err
 		}
+		if err := checkOutlivesRetention(plan, res.GetExpiringOffsets()); err != nil {
+			return nil, err
+		}
 	}
 	if err := a.auth.CheckAudit(ctx); err != nil {
 		return nil, err

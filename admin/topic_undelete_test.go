@@ -229,6 +229,43 @@ func TestPreviewNamesWhatTheRestoredTopicWouldLose(t *testing.T) {
 	require.Equal(t, []string{"u-value"}, res.GetMissingSubjects())
 }
 
+func TestRestoreThatRetentionWouldDefeatNeedsAConfirmation(t *testing.T) {
+	for name, tt := range map[string]struct {
+		ages     []time.Duration // of the uploads at the deletion
+		inTrash  time.Duration
+		rejected bool
+	}{
+		"the oldest records expire": {[]time.Duration{55 * time.Minute, 0, 0}, 10 * time.Minute, false},
+		"most records expire":       {[]time.Duration{55 * time.Minute, 55 * time.Minute, 0}, 10 * time.Minute, true},
+		"long in the trash":         {[]time.Duration{55 * time.Minute, 0, 0}, 40 * time.Minute, true},
+		"nothing expires":           {[]time.Duration{0}, 40 * time.Minute, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.Meta.FinishUpgrade(t)
+			topic, deleted := f.createT(t, 1), time.Now().Add(-tt.inTrash)
+			f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{
+				Name: "t", SetConfig: map[string]string{fsm.ConfigRetentionMs: "3600000"},
+			}))
+			for i, age := range tt.ages {
+				f.Store(t, topic.PartitionIDs[0], "v")
+				id := ulid.MustNew(ulid.Timestamp(deleted.Add(-age))+uint64(i), nil)
+				f.UploadAs(t, "c1/0/"+id.String()+".seg", topic.PartitionIDs[0], int64(i+1))
+			}
+			deletion := topic.DeleteCommand(deleted.UnixMilli())
+			deletion.ExpiresMs = deleted.Add(24 * time.Hour).UnixMilli()
+			f.Meta.MustApply(t, fsm.NewCommand(deletion))
+
+			r := &streamhousev1.UndeleteTopicRequest{Name: "t"}
+			if tt.rejected {
+				brokertest.RequireReason(t, reason.ConfirmationRequired, errorOf(f.UndeleteTopic(t.Context(), r)))
+				r.Confirm = true
+			}
+			require.NoError(t, errorOf(f.UndeleteTopic(t.Context(), r)))
+		})
+	}
+}
+
 func TestRestoreNamesWhatItWaitsFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, topic := newTrashFixture(t)

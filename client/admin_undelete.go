@@ -63,7 +63,8 @@ type UndeleteOptions struct {
 	Replace bool
 	// Config holds settings to change in the same step, such as a retention.ms that keeps the restored records.
 	Config map[string]string
-	// Confirm accepts that Config can delete records; see [TopicChange].Confirm.
+	// Confirm accepts that Config can delete records; see [TopicChange].Confirm. Without it, a restore also fails with
+	// [ErrConfirmationRequired] if retention would delete most of the records immediately.
 	Confirm bool
 	// DryRun returns the result or the error, but changes nothing.
 	DryRun bool

@@ -230,6 +230,11 @@ func (c EffectiveConfig) WaitingRetentionMs() int64 {
 	return max(c.RetentionMs, c.QueueRetentionMs)
 }
 
+// ExceedsHalfTheRetention reports whether a duration is more than half of a limited retention.ms.
+func (c EffectiveConfig) ExceedsHalfTheRetention(d time.Duration) bool {
+	return c.RetentionMs != Unlimited && d.Milliseconds() > c.RetentionMs/2
+}
+
 // EffectiveConfig returns the topic's config with defaults. Apply uses the retention limits for deletion protection, so
 // a change to them needs a feature level.
 func (t *Topic) EffectiveConfig() EffectiveConfig {

@@ -55,9 +55,9 @@ If another topic has taken the name, restore the deleted one --as a new name, or
 other one, which then moves to the trash. --replace only shows what it would do, until you add
 --execute. Stop the consumers first if another topic has had the name, even if it is deleted now.
 
-Retention resumes with the restore. If the topic has spent more than half of its retention.ms in
-the trash, and would lose records, the command fails and changes nothing. Keep the records with
---config, or accept their deletion with --execute.`,
+Retention resumes with the restore. The command fails and changes nothing if that would delete
+most of the records, or any records of a topic that has spent more than half of its retention.ms
+in the trash. Keep the records with --config, or accept their deletion with --execute.`,
 		Example: `  streamhouse topic undelete orders
   streamhouse topic undelete orders --id 6f1c09d2 --as orders-old --config retention.ms=30d
   streamhouse topic undelete orders --replace --id 6f1c09d2 --execute`,
@@ -106,7 +106,7 @@ func (a *app) undeleteTopic(
 	options.Confirm = execute
 	restored, err := admin.UndeleteTopic(ctx, name, options)
 	if errors.Is(err, client.ErrConfirmationRequired) {
-		return fmt.Errorf("%w; nothing was restored; correct --config, or add --execute", err)
+		return fmt.Errorf("%w; nothing was restored; change the limits with --config, or add --execute", err)
 	}
 	if err != nil {
 		if options.Replace && options.ID == "" && !isRejection(err) {
@@ -117,14 +117,13 @@ func (a *app) undeleteTopic(
 	return a.writeRestore(format, restored, true)
 }
 
-// losesMostRecords reports whether retention would defeat a restore. Any topic that has reached its retention loses the
-// records that expired while it was in the trash, which must not get in the way of an urgent repair.
+// losesMostRecords reports whether retention would defeat a restore. The node would reject it too, but the user
+// should see the whole preview.
 func losesMostRecords(plan client.RestoredTopic, set map[string]string) bool {
 	config := make(map[string]string)
 	maps.Copy(config, plan.From.Config)
 	maps.Copy(config, fsm.NormalizeConfig(set))
-	retentionMs := (&fsm.Topic{Config: config}).EffectiveConfig().RetentionMs
-	return plan.ExpiringOffsets > 0 && retentionMs != fsm.Unlimited && time.Since(plan.From.Deleted).Milliseconds() > retentionMs/2
+	return plan.ExpiringOffsets > 0 && (&fsm.Topic{Config: config}).EffectiveConfig().ExceedsHalfTheRetention(time.Since(plan.From.Deleted))
 }
 
 func (a *app) writeRestorePreview(format output.Format, plan client.RestoredTopic, options client.UndeleteOptions) error {

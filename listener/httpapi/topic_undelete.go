@@ -35,7 +35,7 @@ type TopicUndelete struct {
 	NewName string       `json:"new_name,omitzero" example:"orders-old" doc:"The name under which the topic is restored. The default is its former name."`
 	Replace bool         `json:"replace,omitzero" doc:"Move the topic that now has the name to the trash. Otherwise, such a topic causes TOPIC_EXISTS."`
 	Configs ConfigValues `json:"configs,omitzero" example:"{\"retention.ms\":\"30d\"}" doc:"The configs to change in the same step, such as a retention.ms that keeps the restored records."`
-	Confirm bool         `json:"confirm,omitzero" doc:"Accept that the changed configs can delete records."`
+	Confirm bool         `json:"confirm,omitzero" doc:"Accept that the changed configs can delete records, or that retention deletes most of them immediately."`
 	DryRun  bool         `json:"dry_run,omitzero" doc:"Return the response or the error, but change nothing."`
 }
 
@@ -73,7 +73,7 @@ func (s *Server) registerUndelete() {
 	}, s.listDeletedTopics)
 	handle(s, route{
 		ID: "UndeleteTopic", Method: http.MethodPost, Path: "/topics/{topic}/undelete", Tag: tag, Summary: "Restore a deleted topic",
-		Description: "The topic returns with its records, committed offsets and queues. Retention resumes immediately, so first check expiring_offsets with dry_run. " +
+		Description: "The topic returns with its records, committed offsets and queues. Retention resumes immediately, and the request needs confirm if that would delete most of the records. " +
 			"If the outcome of a request with replace is unknown, repeat it only with an id, because it would otherwise restore the replaced topic.",
 	}, s.undeleteTopic)
 	handle(s, route{

@@ -275,7 +275,9 @@ type UndeleteTopicRequest struct {
 	SetConfig map[string]string `protobuf:"bytes,5,rep,name=set_config,json=setConfig,proto3" json:"set_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// True returns the response or the error, but changes nothing.
 	ValidateOnly bool `protobuf:"varint,6,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	// Accepts that set_config can delete records, as in AlterTopicRequest.
+	// Accepts that set_config can delete records, as in AlterTopicRequest. It is also required if retention would delete
+	// most of the records immediately, or any records of a topic that has spent more than half of its retention.ms in
+	// the trash.
 	Confirm       bool `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

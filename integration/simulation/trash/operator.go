@@ -121,7 +121,7 @@ func (w *Workload) Restore(ctx context.Context, t Topic, name string, replace bo
 	attempt := &interval{begin: time.Now()}
 	w.update(func(b *book) { b.restores = append(b.restores, attempt) })
 	resp, err := w.anyNode().UndeleteTopic(ctx, &streamhousev1.UndeleteTopicRequest{
-		Name: t.Name, Id: t.ID.String(), NewName: name, Replace: replace,
+		Name: t.Name, Id: t.ID.String(), NewName: name, Replace: replace, Confirm: true,
 	})
 	w.cfg.Logf("restore %s (%s) as %s, replacing %x: %v", t.Name, t.ID, name, resp.GetReplaced().GetUuid(), err)
 	w.update(func(b *book) {
