@@ -81,6 +81,11 @@ func withRulesAt(level uint32, batches []AppendBatch) []AppendBatch {
 	return batches
 }
 
+// asLogged returns the batches that a view has admitted as they are logged. It does not modify its argument.
+func (s *Shard) asLogged(view *fsm.View, batches []AppendBatch) []AppendBatch {
+	return s.fsm.withMetadataIndex(view, withRulesAt(view.FeatureLevel(), batches))
+}
+
 // appendAdmitted passes the batches that are not rejected to appendChecked. The result of a rejected batch is its
 // rejection reason.
 func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches []AppendBatch, durable bool) (wait func(context.Context) ([]AppendResult, error), err error) {
@@ -92,7 +97,7 @@ func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches
 		return nil, err
 	}
 	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return s.rejectReason(view, &b) != reason.None }) {
-		return s.appendChecked(ctx, start, withRulesAt(view.FeatureLevel(), batches), durable)
+		return s.appendChecked(ctx, start, s.asLogged(view, batches), durable)
 	}
 	results := make([]AppendResult, len(batches))
 	var admitted []AppendBatch
@@ -105,7 +110,7 @@ func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches
 	if len(admitted) == 0 {
 		return func(context.Context) ([]AppendResult, error) { return results, nil }, nil
 	}
-	waitAdmitted, err := s.appendChecked(ctx, start, withRulesAt(view.FeatureLevel(), admitted), durable)
+	waitAdmitted, err := s.appendChecked(ctx, start, s.asLogged(view, admitted), durable)
 	if err != nil {
 		return nil, err
 	}

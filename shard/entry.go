@@ -100,6 +100,9 @@ type AppendBatch struct {
 	Transaction *txn.Ref
 	// ExpectedOffset makes the append conditional: the batch is stored only if it gets this base offset.
 	ExpectedOffset *int64
+
+	// metadataIndex is the index of the view that has admitted the batch; see withMetadataIndex.
+	metadataIndex uint64
 }
 
 // AppendResult is the outcome of one batch.
@@ -167,7 +170,7 @@ func encodeUploaded(timeMs int64, ends []uploadedEnd) []byte {
 
 func encodeDrop(timeMs int64, ids []uint64) []byte { return encodePartitionIDs(kindDrop, timeMs, ids) }
 
-// encodePartitionIDs encodes an entry of kindDrop, kindForget, kindRestore or kindRename, which share a layout.
+// encodePartitionIDs encodes an entry of kindDrop, kindForget or kindRestore, which share a layout.
 func encodePartitionIDs(kind entryKind, timeMs int64, ids []uint64) []byte {
 	dst := appendHeader(make([]byte, 0, entryHeaderBytes+8*len(ids)), kind, timeMs)
 	for _, id := range ids {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -46,6 +47,8 @@ type replicaFSM struct {
 	appliedBytes atomic.Int64
 	// longBacklog is set if a partition may have reached maxPendingOffsets.
 	longBacklog atomic.Bool
+	// hasRenames is set if a partition may have a renameIndex.
+	hasRenames atomic.Bool
 
 	mu      sync.RWMutex
 	state   *state
@@ -63,6 +66,8 @@ type replicaFSM struct {
 	applyErr    error
 	// leaderTerm returns the current term if this replica is the leader, and 0 otherwise.
 	leaderTerm func() uint64
+	// offsetGaps reads the metadata, so only counters may depend on it.
+	offsetGaps func(partitionID uint64) offsetset.Set
 	// observer counts the outcomes of transactions. It is nil unless the FSM belongs to a Shard.
 	observer *transactionObserver
 	// rebalances counts, by consumer group, the rebalances that completed while this replica was the leader.
@@ -83,6 +88,7 @@ func newReplicaFSM(shard uint32, tailBytes int64, fatal func(error)) *replicaFSM
 		waiters:          make(map[uint64]chan struct{}),
 		watchers:         make(map[uint64][]*func()),
 		leaderTerm:       func() uint64 { return 0 },
+		offsetGaps:       func(uint64) offsetset.Set { return nil },
 		rebalances:       make(map[string]uint64),
 		committedRecords: make(map[string]map[uint64]uint64),
 	}
@@ -136,8 +142,10 @@ func (f *replicaFSM) applyLocked(l *raft.Log) applyResult {
 		res, err = f.applyMoveLocked(l, body)
 	case kindAdvance:
 		err = f.applyAdvanceLocked(body)
-	case kindForget, kindRestore, kindRename:
+	case kindForget, kindRestore:
 		err = f.applyForgetLocked(kind, body)
+	case kindRename:
+		err = f.applyRenameLocked(body)
 	}
 	if err != nil {
 		return applyResult{err: entryError(f.shard, l.Index, err)}
@@ -266,6 +274,7 @@ func (f *replicaFSM) Restore(r io.ReadCloser) error {
 	defer f.mu.Unlock()
 	f.state = decoded.state
 	f.updateLongBacklogLocked()
+	f.updateHasRenamesLocked()
 	f.pruneGroupCountersLocked() // this replica never applies the deletions that the snapshot covers
 	f.local = newLocal(f.local.tail.maxBytes)
 	f.local.pinned = decoded.pinned

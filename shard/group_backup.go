@@ -99,8 +99,8 @@ func (s *state) backupItems() []*metav1.ShardSnapshotItem {
 	return append(s.groups.OffsetItems(), s.slotItems()...)
 }
 
-// parseGroupBackup implements recovery.ParseGroups.
-func parseGroupBackup(shard uint32, data []byte) ([]*metav1.ShardSnapshotItem, error) {
+// ParseGroupBackup implements recovery.ParseGroups.
+func ParseGroupBackup(shard uint32, data []byte) ([]*metav1.ShardSnapshotItem, error) {
 	saved, err := readSnapshot(bytes.NewReader(data), shard)
 	if err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func (s *Shard) savedElsewhere(ctx context.Context, table *slots.Table) (bool, e
 	if absent == (slots.Set{}) {
 		return true, nil
 	}
-	if needed, err := s.cfg.Groups.HasNewest(ctx, s.cfg.Metadata.View(), s.cfg.Shard, absent.Slots(), parseGroupBackup); needed || err != nil {
+	if needed, err := s.cfg.Groups.HasNewest(ctx, s.cfg.Metadata.View(), s.cfg.Shard, absent.Slots(), ParseGroupBackup); needed || err != nil {
 		return false, err
 	}
 	s.backups.mu.Lock()

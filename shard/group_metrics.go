@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
@@ -42,10 +43,18 @@ func (f *replicaFSM) countCommitLocked(term uint64, name string, offsets []group
 				if f.committedRecords[name] == nil {
 					f.committedRecords[name] = make(map[uint64]uint64)
 				}
-				f.committedRecords[name][old.PartitionID] += uint64(now.Offset - old.Offset)
+				f.committedRecords[name][old.PartitionID] += uint64(f.offsetGaps(old.PartitionID).CountMissing(old.Offset, now.Offset))
 			}
 		}
 	}
+}
+
+// offsetGaps returns the offset gaps of a partition according to this node's metadata.
+func (s *Shard) offsetGaps(partitionID uint64) offsetset.Set {
+	if p, ok := s.cfg.Metadata.View().Partition(partitionID); ok {
+		return p.OffsetGaps
+	}
+	return nil
 }
 
 // pruneGroupCountersLocked removes the counters of deleted consumer groups and partitions.

@@ -69,16 +69,16 @@ func (s *Shard) dueAdvances(ids []uint64) (items []advance) {
 	return items
 }
 
-// lacksMirrored reports whether the applied state of a partition ends before its mirrored segments or its last offset
-// gap.
-func (s *Shard) lacksMirrored(view *fsm.View, p *fsm.Partition) bool {
+// isBehindManifest reports whether the applied state of a partition ends before its mirrored segments or its last
+// offset gap.
+func (s *Shard) isBehindManifest(view *fsm.View, p *fsm.Partition) bool {
 	end := view.FirstLoggedOffset(p)
 	return end > 0 && p.UploadedEnd <= end && s.storedEnd(p.ID) < end // a later upload proves the last advance
 }
 
 // awaitsAdvance reports whether this shard holds a partition and has yet to advance it.
 func (s *Shard) awaitsAdvance(view *fsm.View, p *fsm.Partition) bool {
-	return s.lacksMirrored(view, p) && (s.hasArrived(p.ID) || p.Shard == s.cfg.Shard && s.Holds(p.ID))
+	return s.isBehindManifest(view, p) && (s.hasArrived(p.ID) || p.Shard == s.cfg.Shard && s.Holds(p.ID))
 }
 
 // waitAdvanced blocks until this replica has applied the advance to a partition's first logged offset in the view.
@@ -121,17 +121,21 @@ func (s *Shard) CatchUp(ctx context.Context, partitionID uint64) (err error) {
 			return err
 		}
 	}
-	if p, ok := view.Partition(partitionID); ok && s.lacksMirrored(view, p) {
+	if p, ok := view.Partition(partitionID); ok && s.isBehindManifest(view, p) {
 		return s.waitAdvanced(ctx, view, p)
 	}
 	return nil
 }
 
 // admissionView returns the view by which the leader admits batches. It waits for a barrier if a stale view could admit a
-// batch to a mirrored partition, or reject a batch permanently although its topic has been promoted or restored.
+// batch to a mirrored or renamed partition, or reject a batch permanently although its topic has been promoted or
+// restored.
 // Writes to ordinary topics never wait, so they continue while this node cannot reach the metadata leader.
 func (s *Shard) admissionView(ctx context.Context, batches []AppendBatch) (*fsm.View, error) {
 	view := s.cfg.Metadata.View()
+	if s.fsm.renamedAfter(view.Index(), batches) {
+		return s.currentView(ctx)
+	}
 	for i := range batches {
 		id := batches[i].PartitionID
 		if t, mirrored := view.MirroredTopic(id); mirrored && !t.Promoting() || batches[i].Mirrored && isNewer(view, id) {
@@ -149,7 +153,7 @@ func (s *Shard) mirrorReason(view *fsm.View, p *fsm.Partition) reason.Reason {
 	switch t, mirrored := view.MirroredTopic(p.ID); {
 	case mirrored && !t.Promoting():
 		return reason.TopicMirrored
-	case mirrored || s.lacksMirrored(view, p):
+	case mirrored || s.isBehindManifest(view, p):
 		return reason.TopicPromoting
 	default:
 		return reason.None

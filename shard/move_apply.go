@@ -220,10 +220,11 @@ func (a *moveApplier) install(t *transfer) error {
 			a.restart(id, 0)
 			p.custody.phase = gone
 		default:
-			p.txns, installed[id] = from.txns, true
+			p.txns, p.renameIndex, installed[id] = from.txns, from.renameIndex, true
 			s.openParts += p.countedParts()
 		}
 	}
+	a.updateHasRenamesLocked()
 	s.producers.adopt(source.producers, installed, s.timeMs)
 	s.producers.evict(s.timeMs, s.openParts, s.inTransaction)
 	for el := source.fences.order.Front(); el != nil; el = el.Next() {

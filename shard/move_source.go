@@ -285,7 +285,7 @@ func (s *state) export(mv *fsm.Move) *snapshot {
 		if p := s.partitions[id]; p != nil {
 			sn.partitions = append(sn.partitions, &metav1.ShardPartition{
 				PartitionId: id, NextOffset: p.next, UploadedEndOffset: p.next, Transactions: p.txns.proto(),
-				ForgottenProducers: s.producers.forgotten[id].proto(),
+				ForgottenProducers: s.producers.forgotten[id].proto(), RenameIndex: p.renameIndex,
 			})
 		}
 	}

@@ -60,6 +60,9 @@ func TestRecoveredShardContinuesAfterTheOffsetGap(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, want, offsets[0].Offset, name)
 		}
+		afterGap := []group.Offset{{PartitionID: 1, Offset: next + 1}}
+		require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "behind", group.Committer{}, afterGap))
+		require.EqualValues(t, 3, n.shard.CommittedRecords()["behind"][1], "the counter omits the gap")
 	})
 }
 

@@ -160,7 +160,7 @@ func (t *partitionTransactions) proto() *metav1.ShardPartitionTransactions {
 
 // partitionFromProto returns a partition from a snapshot or a seed entry.
 func partitionFromProto(in *metav1.ShardPartition) (*partition, error) {
-	p := &partition{next: in.GetNextOffset(), uploaded: in.GetUploadedEndOffset()}
+	p := &partition{next: in.GetNextOffset(), uploaded: in.GetUploadedEndOffset(), renameIndex: in.GetRenameIndex()}
 	if p.uploaded < 0 || p.uploaded > p.next {
 		return nil, fmt.Errorf("partition id %d has invalid offsets: uploaded end %d, next %d", in.GetPartitionId(), p.uploaded, p.next)
 	}

@@ -184,7 +184,7 @@ func (s *Shard) restoreGroups(ctx context.Context, view *fsm.View) (offsets int,
 	if s.cfg.Groups == nil || len(owned) == 0 {
 		return 0, nil
 	}
-	saved, err := s.cfg.Groups.Load(ctx, view, owned, parseGroupBackup)
+	saved, err := s.cfg.Groups.Load(ctx, view, owned, ParseGroupBackup)
 	if err != nil {
 		return 0, err
 	}

@@ -87,7 +87,7 @@ func Open(cfg Config) (*Shard, error) {
 		s.leaders = onlyShard{s}
 	}
 	s.fsm = newReplicaFSM(cfg.Shard, cfg.TailBytes, cfg.Replica.Fatal)
-	s.fsm.leaderTerm = s.readyTerm.Load
+	s.fsm.leaderTerm, s.fsm.offsetGaps = s.readyTerm.Load, s.offsetGaps
 	s.fsm.observer = newTransactionObserver(&s.cfg)
 	s.fsm.replicaID = cfg.Replica.ID
 	cfg.Replica.FSM = s.fsm

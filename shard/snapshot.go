@@ -80,7 +80,7 @@ func newSnapshot(shard uint32, index uint64, s *state) *snapshot {
 		p := s.partitions[id]
 		sn.partitions = append(sn.partitions, &metav1.ShardPartition{
 			PartitionId: id, NextOffset: p.next, UploadedEndOffset: p.uploaded, Transactions: p.txns.proto(), Custody: p.custody.proto(),
-			ForgottenProducers: s.producers.forgotten[id].proto(),
+			ForgottenProducers: s.producers.forgotten[id].proto(), RenameIndex: p.renameIndex,
 		})
 	}
 	sn.producers = s.producers.clone(func(producerKey) bool { return true })

@@ -51,6 +51,9 @@ type partition struct {
 	// txns is nil if the partition has never had a transactional record.
 	txns    *partitionTransactions
 	custody custody
+	// renameIndex is a metadata index at which the topic was in the trash, before its last restore under another name. It
+	// is 0 if there was no such restore.
+	renameIndex uint64
 	// restartedAt is the index of the last entry at which a move discarded the partition's records. Snapshots omit it,
 	// because only a checkpoint that is in progress needs it.
 	restartedAt uint64
@@ -121,6 +124,9 @@ func (s *state) append(batch *AppendBatch) AppendResult {
 	}
 	if p == nil {
 		p = &partition{}
+	}
+	if p.mayBeForFormerName(batch) {
+		return AppendResult{Reason: reason.Moved}
 	}
 	b := batch.Data
 	key := producerKey{batch.PartitionID, b.ProducerID()}

@@ -100,7 +100,9 @@ func (s *state) decodeStep(in *metav1.ShardStep) (st step, err error) {
 }
 
 // hasTerms reports whether the batch needs an entry of kindSteps.
-func (b *AppendBatch) hasTerms() bool { return b.Transaction != nil || b.ExpectedOffset != nil }
+func (b *AppendBatch) hasTerms() bool {
+	return b.Transaction != nil || b.ExpectedOffset != nil || b.metadataIndex != 0
+}
 
 // encodeEntry returns an entry with the steps and a copy of the batches. The entry has kindAppend if possible, so that
 // releases without transactions can apply it.
@@ -108,7 +110,7 @@ func encodeEntry(timeMs int64, steps []*metav1.ShardStep, batches []AppendBatch)
 	var terms []*metav1.ShardBatchTerms
 	for i := range batches {
 		if b := &batches[i]; b.hasTerms() {
-			t := &metav1.ShardBatchTerms{Position: uint32(i), ExpectedOffset: b.ExpectedOffset}
+			t := &metav1.ShardBatchTerms{Position: uint32(i), ExpectedOffset: b.ExpectedOffset, MetadataIndex: b.metadataIndex}
 			if b.Transaction != nil {
 				t.Transaction = b.Transaction.Proto()
 			}
@@ -167,6 +169,7 @@ func (s *state) decodeSteps(body []byte) (steps []step, batches []entryBatch, er
 		}
 		b := &batches[t.GetPosition()]
 		b.ExpectedOffset = t.ExpectedOffset //nolint:protogetter // nil differs from 0
+		b.metadataIndex = t.GetMetadataIndex()
 		if t.GetTransaction() != nil {
 			b.Transaction = new(txn.RefFromProto(t.GetTransaction()))
 		}

@@ -93,7 +93,9 @@ func (a *stepsApplier) applyStep(st *step) (o stepResult) {
 // writes to. The step's marker is optional, because the coordinator delivers whatever it leaves out.
 func (a *stepsApplier) holdsCommand(st *step) bool {
 	return a.state.holdsGroup(txn.RoutingKey(st.command.ID)) && (st.offsets == nil || a.state.holdsGroup(st.offsets.Group)) &&
-		!slices.ContainsFunc(a.batches[st.position:st.position+st.writes], func(b entryBatch) bool { return !a.state.holdsPartition(b.PartitionID) })
+		!slices.ContainsFunc(a.batches[st.position:st.position+st.writes], func(b entryBatch) bool {
+			return !a.state.holdsPartition(b.PartitionID) || a.state.partitions[b.PartitionID].mayBeForFormerName(&b.AppendBatch)
+		})
 }
 
 // holdsHosted reports whether the shard holds everything that the step of a hosted.Stepper changes.

@@ -58,7 +58,7 @@ func (s *Shard) RunTransaction(ctx context.Context, r TransactionRequest) (txn.R
 }
 
 // checkTransactionRequest rejects requests that start new work while the shard is full. It never rejects a request that
-// only ends a transaction.
+// only ends a transaction. It replaces r.Writes with the batches to log.
 func (s *Shard) checkTransactionRequest(ctx context.Context, r *TransactionRequest) error {
 	view, err := s.admissionView(ctx, r.Writes)
 	if err != nil {
@@ -91,6 +91,7 @@ func (s *Shard) checkTransactionRequest(ctx context.Context, r *TransactionReque
 	if len(r.Writes) == 0 {
 		return nil
 	}
+	r.Writes = s.fsm.withMetadataIndex(view, r.Writes)
 	return cmp.Or(s.cfg.Budget.Check(), s.fsm.checkBacklog(r.Writes))
 }
 

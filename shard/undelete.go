@@ -41,7 +41,11 @@ func (s *Shard) ForgetProducers(ctx context.Context, partitionIDs []uint64, rena
 		kind = kindRename
 	}
 	for ids := range slices.Chunk(trashed, maxDroppedPartitions) {
-		if _, err := s.propose(ctx, encodePartitionIDs(kind, s.nowMs(), ids)); err != nil {
+		entry := encodePartitionIDs(kind, s.nowMs(), ids)
+		if kind == kindRename {
+			entry = encodeRename(s.nowMs(), view.Index(), ids)
+		}
+		if _, err := s.propose(ctx, entry); err != nil {
 			return 0, err
 		}
 	}

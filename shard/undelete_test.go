@@ -12,11 +12,14 @@ import (
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
+// trashedIndex is a metadata index at which partition 7 is in the trash.
+const trashedIndex = 40
+
 // writeKafkaPart is like writePart for the batch of a Kafka client.
 func (m *testFSM) writeKafkaPart(ref txn.Ref, sequence int32) AppendResult {
 	m.t.Helper()
 	b := partBatch(m.t, 7, ref, sequence, "v")
-	b.Rules = TrackedRules
+	b.Rules, b.metadataIndex = TrackedRules, trashedIndex
 	return m.step(nil, b).results[0]
 }
 
@@ -28,7 +31,11 @@ func restoreDuringTransaction(t *testing.T, kind entryKind) (m *testFSM, open, n
 	for sequence := range int32(3) {
 		require.Equal(t, AppendResult{BaseOffset: int64(sequence)}, m.writeKafkaPart(open, sequence))
 	}
-	require.NoError(t, m.apply(encodePartitionIDs(kind, 1, []uint64{7})).err)
+	entry := encodePartitionIDs(kind, 1, []uint64{7})
+	if kind == kindRename {
+		entry = encodeRename(1, trashedIndex, []uint64{7})
+	}
+	require.NoError(t, m.apply(entry).err)
 	require.NoError(t, m.apply(encodeUploaded(1, []uploadedEnd{{7, 3}})).err)
 	return restored(t, persist(t, m)), open, next
 }

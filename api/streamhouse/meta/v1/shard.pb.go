@@ -690,8 +690,10 @@ type ShardPartition struct {
 	Custody *ShardCustody `protobuf:"bytes,5,opt,name=custody,proto3" json:"custody,omitempty"`
 	// The producers whose state has expired or was evicted, sorted by ID. It requires feature level 13.
 	ForgottenProducers []*ShardForgottenProducers `protobuf:"bytes,6,rep,name=forgotten_producers,json=forgottenProducers,proto3" json:"forgotten_producers,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The metadata index in the partition's last rename entry, or 0. It requires feature level 20.
+	RenameIndex   uint64 `protobuf:"varint,7,opt,name=rename_index,json=renameIndex,proto3" json:"rename_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardPartition) Reset() {
@@ -764,6 +766,13 @@ func (x *ShardPartition) GetForgottenProducers() []*ShardForgottenProducers {
 		return x.ForgottenProducers
 	}
 	return nil
+}
+
+func (x *ShardPartition) GetRenameIndex() uint64 {
+	if x != nil {
+		return x.RenameIndex
+	}
+	return 0
 }
 
 // ShardForgottenProducers is an inclusive range of producer IDs whose state a partition may have removed.
@@ -1391,7 +1400,7 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\vrecovery_id\x18\x04 \x01(\tR\n" +
 	"recoveryId\x12!\n" +
 	"\fgroups_index\x18\x05 \x01(\x04R\vgroupsIndex\x12>\n" +
-	"\x1btransactional_offsets_index\x18\x06 \x01(\x04R\x19transactionalOffsetsIndex\"\xf5\x02\n" +
+	"\x1btransactional_offsets_index\x18\x06 \x01(\x04R\x19transactionalOffsetsIndex\"\x98\x03\n" +
 	"\x0eShardPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
@@ -1399,7 +1408,8 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\x13uploaded_end_offset\x18\x03 \x01(\x03R\x11uploadedEndOffset\x12S\n" +
 	"\ftransactions\x18\x04 \x01(\v2/.streamhouse.meta.v1.ShardPartitionTransactionsR\ftransactions\x12;\n" +
 	"\acustody\x18\x05 \x01(\v2!.streamhouse.meta.v1.ShardCustodyR\acustody\x12]\n" +
-	"\x13forgotten_producers\x18\x06 \x03(\v2,.streamhouse.meta.v1.ShardForgottenProducersR\x12forgottenProducers\"c\n" +
+	"\x13forgotten_producers\x18\x06 \x03(\v2,.streamhouse.meta.v1.ShardForgottenProducersR\x12forgottenProducers\x12!\n" +
+	"\frename_index\x18\a \x01(\x04R\vrenameIndex\"c\n" +
 	"\x17ShardForgottenProducers\x12\x19\n" +
 	"\bfirst_id\x18\x01 \x01(\x03R\afirstId\x12\x17\n" +
 	"\alast_id\x18\x02 \x01(\x03R\x06lastId\x12\x14\n" +

@@ -1073,8 +1073,11 @@ type ShardBatchTerms struct {
 	Transaction *TransactionRef `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`
 	// The offset that the batch must get, if any.
 	ExpectedOffset *int64 `protobuf:"varint,3,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The index of the metadata by which the leader has admitted the batch. It is set only for a partition with a
+	// rename_index.
+	MetadataIndex uint64 `protobuf:"varint,4,opt,name=metadata_index,json=metadataIndex,proto3" json:"metadata_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardBatchTerms) Reset() {
@@ -1124,6 +1127,13 @@ func (x *ShardBatchTerms) GetTransaction() *TransactionRef {
 func (x *ShardBatchTerms) GetExpectedOffset() int64 {
 	if x != nil && x.ExpectedOffset != nil {
 		return *x.ExpectedOffset
+	}
+	return 0
+}
+
+func (x *ShardBatchTerms) GetMetadataIndex() uint64 {
+	if x != nil {
+		return x.MetadataIndex
 	}
 	return 0
 }
@@ -1218,11 +1228,12 @@ const file_streamhouse_meta_v1_transaction_proto_rawDesc = "" +
 	"commitKind\x12\x16\n" +
 	"\x06commit\x18\x06 \x01(\fR\x06commit\x12N\n" +
 	"\x0epending_commit\x18\a \x01(\v2'.streamhouse.meta.v1.GroupPendingCommitR\rpendingCommit\x124\n" +
-	"\x05share\x18\b \x01(\v2\x1e.streamhouse.meta.v1.ShareStepR\x05share\"\xb6\x01\n" +
+	"\x05share\x18\b \x01(\v2\x1e.streamhouse.meta.v1.ShareStepR\x05share\"\xdd\x01\n" +
 	"\x0fShardBatchTerms\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12E\n" +
 	"\vtransaction\x18\x02 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\vtransaction\x12,\n" +
-	"\x0fexpected_offset\x18\x03 \x01(\x03H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
+	"\x0fexpected_offset\x18\x03 \x01(\x03H\x00R\x0eexpectedOffset\x88\x01\x01\x12%\n" +
+	"\x0emetadata_index\x18\x04 \x01(\x04R\rmetadataIndexB\x12\n" +
 	"\x10_expected_offsetBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/meta/v1;metav1b\x06proto3"
 
 var (
