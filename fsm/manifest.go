@@ -120,6 +120,9 @@ func (m *mutation) commitSegment(object string, shard uint32, e *metav1.SegmentE
 	p := *known
 	p.Segments = append(p.Segments, seg)
 	p.UploadedEnd = seg.EndOffset
+	if gaps := copiedGaps(e); len(gaps) > 0 && m.featureLevel >= FeatureLevelSafeDefaults {
+		p.OffsetGaps = p.OffsetGaps.Union(gaps)
+	}
 	p.segmentBytes += int64(seg.SizeBytes)
 	m.setResized(&p)
 	return metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED

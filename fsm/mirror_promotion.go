@@ -72,11 +72,12 @@ func (m *mutation) promote(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 		}
 		t.markPromoted(c.GetTimeMs(), promote.GetForce())
 		t.Mirror.Message = shortMessage(promote.GetMessage())
+		skips := m.featureLevel >= FeatureLevelSafeDefaults && !slices.Contains(promote.GetChangelogs(), t.Name)
 		for _, id := range t.PartitionIDs {
 			known, _ := m.Partition(id)
 			p := *known
 			p.promotedEnd = p.NextBase()
-			if gap := promote.GetOffsetGap(); gap > 0 && m.featureLevel >= FeatureLevelSafeDefaults && !t.isStreamsChangelog(true) {
+			if gap := promote.GetOffsetGap(); gap > 0 && skips {
 				p.leaveGap(max(p.NextBase(), promote.GetSourceEnds()[id]) + gap)
 			}
 			m.setResized(&p) // The shard's leader finds the gap through the journal.

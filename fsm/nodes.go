@@ -96,6 +96,9 @@ func (m *mutation) registerNode(c *metav1.RegisterNode) *Rejection {
 			m.markReplicasLost(n.ID)
 		}
 	}
+	if len(m.nodes) == 0 {
+		m.endOutage(c.GetTimeMs())
+	}
 	m.setNode(n)
 	m.numberNodes()
 	return nil

@@ -2,8 +2,10 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
@@ -59,12 +61,31 @@ func (p *Partition) leaveGap(end int64) {
 	p.OffsetGaps = p.OffsetGaps.Union(gap)
 }
 
-// isStreamsChangelog reports whether the topic looks like the changelog of a Kafka Streams store, which gets no offset
-// gap. Kafka Streams rebuilds a store whose checkpoint is beyond the end of its changelog. With a gap, it would keep
-// the lost updates in the store, and apply their input again.
-func (t *Topic) isStreamsChangelog(configKnown bool) bool {
+// copiedGaps returns the offset gaps of a mirror's source that a segment covers. They only correct counts, so a
+// malformed set is ignored.
+func copiedGaps(e *metav1.SegmentEntry) offsetset.Set {
+	gaps, _ := offsetset.Decode(e.GetOffsetGaps())
+	return gaps.Within(e.GetBaseOffset(), e.GetEndOffset())
+}
+
+// NamedLikeChangelog reports whether a topic's name has the form APPLICATION-STORE-changelog.
+func (t *Topic) NamedLikeChangelog() bool {
 	store, ok := strings.CutSuffix(t.Name, "-changelog")
-	return ok && strings.Contains(store, "-") && (!configKnown || t.hasCompactPolicy())
+	return ok && strings.Contains(store, "-")
+}
+
+// IsStreamsChangelog reports whether the topic is the changelog of a Kafka Streams store, which gets no offset gap.
+// Kafka Streams rebuilds a store whose checkpoint is beyond the end of its changelog. With a gap, it would keep the
+// lost updates in the store, and apply their input again.
+//
+// The name is not enough, because any other topic needs the gap. Kafka Streams sets the timestamp type of the topics
+// that it creates. For the others, one of the consumer groups must have the name of the application.
+func (t *Topic) IsStreamsChangelog(configKnown bool, groups []string) bool {
+	if !t.NamedLikeChangelog() || configKnown && !t.hasCompactPolicy() {
+		return false
+	}
+	store := strings.TrimSuffix(t.Name, "-changelog")
+	return t.Config[ConfigTimestampType] != "" || slices.ContainsFunc(groups, func(g string) bool { return strings.HasPrefix(store, g+"-") })
 }
 
 // leaveOffsetGaps adds the offset gaps to the recovered view, which then needs FeatureLevelSafeDefaults.
@@ -72,7 +93,7 @@ func (rb *rebuild) leaveOffsetGaps(v *View) error {
 	var changed []*Partition
 	for t := range v.StoredTopics() {
 		_, configKnown := rb.base.StoredTopic(t.UUID)
-		skips := !t.Mirrored() && !t.isStreamsChangelog(configKnown)
+		skips := !t.Mirrored() && !t.IsStreamsChangelog(configKnown, rb.in.Groups)
 		for known := range v.PartitionsOf(t) {
 			p := *known
 			p.OffsetGaps = p.OffsetGaps.Union(rb.filledGaps(known))
@@ -94,13 +115,18 @@ func (rb *rebuild) leaveOffsetGaps(v *View) error {
 }
 
 // filledGaps returns the offset gaps whose segments the backup does not list. No other upload of a shard has fewer
-// records than offsets.
+// records than offsets, and a mirror's upload lists its gaps.
 func (rb *rebuild) filledGaps(p *Partition) (gaps offsetset.Set) {
 	for _, s := range rb.found[p.ID] {
+		own := s.copiedGaps
 		if s.records == 1 && s.EndOffset-s.BaseOffset > 1 && !s.mirrored && !s.Merged() {
-			if listed, ok := p.FindSegment(s.EndOffset - 1); ok && listed.BaseOffset == s.BaseOffset && listed.EndOffset == s.EndOffset {
-				gaps = gaps.Union(offsetset.Set{{From: s.BaseOffset, To: s.EndOffset}})
-			}
+			own = offsetset.Set{{From: s.BaseOffset, To: s.EndOffset}}
+		}
+		if len(own) == 0 {
+			continue
+		}
+		if listed, ok := p.FindSegment(s.EndOffset - 1); ok && listed.BaseOffset == s.BaseOffset && listed.EndOffset == s.EndOffset {
+			gaps = gaps.Union(own)
 		}
 	}
 	return gaps

@@ -79,14 +79,52 @@ func TestOnlyChangelogsOfKafkaStreamsGetNoOffsetGap(t *testing.T) {
 	c := newLostCluster(t)
 	c.mustApply(NewCommand(&metav1.SetFeatureLevel{Level: FeatureLevel}))
 	compact := map[string]string{ConfigCleanupPolicy: "compact"}
-	c.mustApply(createTopic(1, "app-counts-changelog", 1, compact))
-	c.mustApply(createTopic(2, "shop-db-changelog", 1, nil))
-	c.mustApply(createTopic(3, "db-changelog", 1, compact))
+	ofStreams := map[string]string{ConfigCleanupPolicy: "compact", ConfigTimestampType: createTime}
+	topics := []struct {
+		name                 string
+		config               map[string]string
+		gap, gapWithNoBackup bool
+	}{
+		{"new-counts-changelog", ofStreams, false, true},
+		{"my-app-counts-changelog", compact, false, false},
+		{"shop-db-changelog", compact, true, true},
+		{"my-app-changelog", compact, true, true},
+		{"my-app-audit-changelog", nil, true, false},
+		{"db-changelog", ofStreams, true, true},
+	}
+	for i, tt := range topics {
+		c.mustApply(createTopic(byte(i+1), tt.name, 1, tt.config))
+		c.upload(tt.name, tt.name, 0, 0, 10)
+	}
+	for _, base := range []*View{c.state.View(), nil} {
+		v, _, err := Recover(&Recovery{
+			ID: "R1", TimeMs: recoveredMs, Base: base, ClusterID: "C1", Shards: 3, Objects: c.objects, OffsetGap: OffsetGap,
+			Groups: []string{"my-app", "sho"},
+		})
+		require.NoError(t, err)
+		for _, tt := range topics {
+			want := tt.gap && base != nil || tt.gapWithNoBackup && base == nil
+			require.Equal(t, want, len(partitionOf(t, v, tt.name, 0).OffsetGaps) > 0, "%s, with a backup: %t", tt.name, base != nil)
+		}
+	}
+}
 
-	v, _ := c.recoverWithGaps(c.state.View())
-	require.Empty(t, partitionOf(t, v, "app-counts-changelog", 0).OffsetGaps)
-	require.NotEmpty(t, partitionOf(t, v, "shop-db-changelog", 0).OffsetGaps)
-	require.NotEmpty(t, partitionOf(t, v, "db-changelog", 0).OffsetGaps)
+func TestCopiedOffsetGapSurvivesARecovery(t *testing.T) {
+	for _, level := range []uint32{FeatureLevelUndelete, FeatureLevelSafeDefaults} {
+		c := newMirroringCluster(t, "")
+		c.mustApply(setLevel(level))
+		backup, gaps := c.state.View(), offsetset.Set{{From: 3, To: 3 + OffsetGap}}
+		e, shard := c.put("a", "orders", 0, 0, 5+OffsetGap)
+		e.Mirrored, e.OffsetGaps = true, gaps.Encode()
+		c.mustApply(commit("a", shard, e))
+		if recorded := partitionOf(t, c.state.View(), "orders", 0).OffsetGaps; level < FeatureLevelSafeDefaults {
+			require.Empty(t, recorded, "an older node would ignore the field")
+			continue
+		}
+		v, report := c.recoverWithGaps(backup)
+		require.Equal(t, gaps, partitionOf(t, v, "orders", 0).OffsetGaps)
+		require.EqualValues(t, 5, report.Records())
+	}
 }
 
 func TestRecoveryReleasesTheGroupsOfAForcedPromotionThatTheBackupHasMissed(t *testing.T) {

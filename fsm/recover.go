@@ -20,8 +20,6 @@ const (
 	// least Recovery.TimeMs * idsPerMs. Two recoveries therefore never allocate the same ids, whichever backup they
 	// start from.
 	idsPerMs = 1 << 20
-	// maxRecoveryWindowMs limits the new undelete window that a recovery gives to the topics in the trash.
-	maxRecoveryWindowMs = 24 * 60 * 60 * 1000
 )
 
 // FoundObject is a segment object that was found in the bucket.
@@ -68,6 +66,8 @@ type Recovery struct {
 	ReplacedWindowMs int64
 	// OffsetGap is the number of offsets that each writable partition skips after its recovered end. It may be 0.
 	OffsetGap int64
+	// Groups names the consumer groups with saved offsets. It is needed only if a topic is named like a changelog.
+	Groups []string
 	// UnreadableEnds holds the ids of the partitions whose last index was found to be corrupt or missing. It may be nil.
 	UnreadableEnds map[uint64]bool
 	// Schemas is the schema registry that the bucket holds. It may be nil. LostSchemaChanges is the number of changes
@@ -165,6 +165,10 @@ type rebuild struct {
 	formerlySealed map[string]bool
 	// uses holds what the objects that the backup does not know say about each topic, by UUID.
 	uses map[[16]byte]topicUse
+	// lostMs is the time of the last backup or upload, or 0 if there was none.
+	lostMs int64
+	// liftedLimits holds the retention limits of an outdated backup, by topic UUID.
+	liftedLimits map[[16]byte]map[string]string
 	// fresh holds the partitions that are newer than the backup, by topic UUID.
 	fresh           map[[16]byte]*freshTopic
 	nextPartitionID uint64 // the next partition id to allocate
@@ -190,7 +194,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		partitions: make(map[uint64]*Partition), found: make(map[uint64][]*candidate), fresh: make(map[[16]byte]*freshTopic),
 		listedRecords: make(map[listedKey]int64), released: make(map[string]bool), inDoubt: make(map[string]bool),
 		rejected: make(map[string]string), promotedEnds: make(map[uint64]int64), result: &RecoveryReport{RecoveryID: r.ID},
-		uses: make(map[[16]byte]topicUse),
+		uses: make(map[[16]byte]topicUse), liftedLimits: make(map[[16]byte]map[string]string),
 	}
 	if rb.base == nil {
 		rb.base = emptyView()
@@ -207,6 +211,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 	if r.Shards < 1 || r.Shards > MaxShards {
 		return nil, fmt.Errorf("invalid shard count %d: must be between 1 and %d", r.Shards, MaxShards)
 	}
+	rb.dateLoss()
 	rb.removeLostReferences()
 	rb.recoverLayout()
 	rb.generations, rb.queues.released = rb.base.generations, rb.base.released
@@ -216,10 +221,10 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 	}
 	for t := range rb.base.StoredTopics() {
 		known := *t
-		if t.Trashed() { // The outage has used up a part of the window, and the backup may have missed a restore.
+		if t.Trashed() {
 			known.Deletion = new(*t.Deletion)
 			known.Deletion.LastOfName = false // A successor may have come and gone since the backup.
-			known.Deletion.ExpiresMs = max(t.Deletion.ExpiresMs, r.TimeMs+min(t.Deletion.WindowMs(), maxRecoveryWindowMs))
+			known.Deletion.ExpiresMs = rb.recoveredExpiryMs(t.Deletion)
 		}
 		known.PartitionIDs = slices.Clone(t.PartitionIDs)
 		rb.topics[t.UUID] = &known
@@ -305,6 +310,7 @@ func (rb *rebuild) addCandidate(o *FoundObject, s *metav1.FooterSegment) *candid
 	c := &candidate{
 		Segment: newSegment(o.Name, e), epoch: o.RecoveryID, records: s.GetRecords(), logStart: rb.provenLogStart(o, s),
 		compactedMs: s.GetCompactedMs(), mirrored: e.GetMirrored(), uncommitted: max(min(s.GetUncommittedOffsets(), e.GetBaseOffset()), 0),
+		copiedGaps: copiedGaps(e),
 	}
 	rb.found[e.GetPartitionId()] = append(rb.found[e.GetPartitionId()], c)
 	return c
@@ -378,6 +384,9 @@ func (rb *rebuild) addFreshPartitions(t *Topic, f *freshTopic) {
 
 // view assembles the View and checks its invariants, as Restore does for a snapshot.
 func (rb *rebuild) view() (*View, error) {
+	if rb.featureLevel >= FeatureLevelHistory { // The contents may have raised the level without its switch.
+		rb.generations.Newest = max(rb.generations.Newest, 1)
+	}
 	b := newViewBuilder()
 	b.v = View{
 		index: 1, clusterID: rb.in.ClusterID, clusterName: rb.in.ClusterName, objectStore: rb.in.ObjectStore,
@@ -429,6 +438,7 @@ func (rb *rebuild) view() (*View, error) {
 		return nil, err
 	}
 	rb.redoRestores(v) // at the final feature level, which decides whether dead letters follow their topic
+	rb.holdRetention(v)
 	if err := v.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilt metadata is inconsistent: %w", err)
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"path"
 	"slices"
+
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // candidate is a segment that a recovery may put into the manifest of a partition.
@@ -16,6 +18,8 @@ type candidate struct {
 	records, logStart, compactedMs int64
 	// uncommitted is the number of offsets before the segment that were still being uploaded when it was written.
 	uncommitted int64
+	// copiedGaps holds the offset gaps that a mirror has copied with the segment.
+	copiedGaps offsetset.Set
 	// listed means that the backup lists the segment, or the segment of which this one is a copy.
 	listed bool
 	// missing means that the segment cannot be read. It stays in the manifest unless another one has its records.

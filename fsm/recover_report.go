@@ -21,6 +21,11 @@ type RecoveryReport struct {
 	Restored []string
 	// PausedMirrors names the mirrors that the recovery has paused.
 	PausedMirrors []string
+	// BackupOutdated means that the cluster has outlived the backup by more than the usual minute. Later backups have
+	// failed, or are corrupt or missing.
+	BackupOutdated bool
+	// RetentionPauseMs is how long retention by time would pause if the nodes started now.
+	RetentionPauseMs int64
 }
 
 // RecoveredTopic describes a recovered topic.
@@ -31,6 +36,8 @@ type RecoveredTopic struct {
 	// ConfigUnknown means that the backup has missed the creation or a restore of the topic. It has unlimited
 	// retention, and lacks any new, empty partitions above the highest partition that was found.
 	ConfigUnknown bool
+	// LiftedLimits holds the retention limits of an outdated backup. The topic has unlimited retention instead.
+	LiftedLimits map[string]string
 }
 
 // RecoveredPartition describes a recovered partition.
@@ -126,6 +133,7 @@ func (rb *rebuild) report(v *View) *RecoveryReport {
 func (rb *rebuild) describe(v *View, t *Topic) RecoveredTopic {
 	saved, known := rb.base.StoredTopic(t.UUID)
 	rt := RecoveredTopic{Name: t.Name, UUID: t.UUID, ConfigUnknown: !known || saved.RestoreID != t.RestoreID}
+	rt.LiftedLimits = rb.liftedLimits[t.UUID]
 	for _, id := range t.PartitionIDs {
 		p, _ := v.Partition(id)
 		rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(p)}

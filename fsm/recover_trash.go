@@ -12,6 +12,9 @@ import (
 // learns of the deletion late, and for the clocks of producers.
 const lateWriteMs = 60_000
 
+// lateUploadMs is how long a record normally waits for its upload at most, with a wide margin.
+const lateUploadMs = 5 * 60_000
+
 // topicUse is what the footers say about a topic's recent use. No footer records a deletion or a restore, and a topic
 // in the trash still uploads its pending records, so an upload alone does not show that the topic was live.
 type topicUse struct {
@@ -20,6 +23,8 @@ type topicUse struct {
 	// uploadedMs is the time of the last upload. writtenMs is when the newest record was written, which is the earlier
 	// of its timestamp and its upload.
 	uploadedMs, writtenMs int64
+	// dataUploadsMs holds the times of the uploads that have records.
+	dataUploadsMs []int64
 }
 
 // with returns the use after adding a segment, whose footer has the given topic name.
@@ -27,13 +32,21 @@ func (u topicUse) with(s *Segment, name string) topicUse {
 	if u.name == "" || compareAge(s.Object, u.newestObject) > 0 {
 		u.name, u.newestObject = name, s.Object
 	}
-	if _, uploadedMs := s.UploadTimes(); uploadedMs < math.MaxInt64 {
+	if firstMs, uploadedMs := s.UploadTimes(); uploadedMs < math.MaxInt64 {
 		u.uploadedMs = max(u.uploadedMs, uploadedMs)
 		if s.DataEnd() > s.BaseOffset { // Transactions get their markers even in the trash.
 			u.writtenMs = max(u.writtenMs, min(uploadedMs, s.MaxDataTimestampMs()))
+			u.dataUploadsMs = append(u.dataUploadsMs, firstMs, uploadedMs)
 		}
 	}
 	return u
+}
+
+// writtenAfter reports whether the topic has received records after a time. If their timestamps are older, as in a
+// backfill, it takes uploads that go on for longer than those of pending records would.
+func (u topicUse) writtenAfter(ms int64) bool {
+	later := slices.DeleteFunc(slices.Clone(u.dataUploadsMs), func(uploadedMs int64) bool { return uploadedMs <= ms })
+	return u.writtenMs > ms || len(later) > 0 && slices.Max(later)-slices.Min(later) > lateUploadMs
 }
 
 // unlimitedRetention returns the configs for a topic whose own are unknown. A limit could delete records that it kept.
@@ -120,20 +133,33 @@ func (rb *rebuild) wasRestored(v *View, t *Topic) bool {
 	renamed := use.name != t.Name
 	if known, ok := rb.base.StoredTopic(t.UUID); ok && known.Trashed() {
 		deletedMs := known.Deletion.DeletedMs
-		if use.uploadedMs <= deletedMs || !renamed && use.writtenMs <= deletedMs+lateWriteMs {
+		if use.uploadedMs <= deletedMs || !renamed && !use.writtenAfter(deletedMs+lateWriteMs) {
 			return false
 		}
 	}
 	successor, taken := v.Topic(use.name)
-	if !taken {
-		return true
-	}
-	activeMs := successor.CreatedMs
-	for p := range v.PartitionsOf(successor) {
-		if n := len(p.Segments); n > 0 {
-			_, uploadedMs := p.Segments[n-1].UploadTimes()
-			activeMs = max(activeMs, uploadedMs)
+	return !taken || use.writtenAfter(rb.lastActiveMs(v, successor))
+}
+
+// lastActiveMs returns the last time at which a topic is known to have had its name. Pending records, markers and
+// fillers are also uploaded from the trash, so an upload counts only if the timestamps of its records are implausible.
+func (rb *rebuild) lastActiveMs(v *View, t *Topic) int64 {
+	var activeMs int64
+	for p := range v.PartitionsOf(t) {
+		for _, s := range slices.Backward(p.Segments) {
+			if s.DataEnd() <= s.BaseOffset {
+				continue
+			}
+			_, ms := s.UploadTimes()
+			if writtenMs := s.MaxDataTimestampMs(); writtenMs >= ms-lateUploadMs {
+				ms = min(ms, writtenMs)
+			}
+			activeMs = max(activeMs, ms)
+			break
 		}
 	}
-	return use.writtenMs > activeMs
+	if _, known := rb.base.StoredTopic(t.UUID); known || activeMs == 0 { // Otherwise, CreatedMs is only its first upload.
+		activeMs = max(activeMs, t.CreatedMs)
+	}
+	return activeMs
 }

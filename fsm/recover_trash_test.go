@@ -70,6 +70,40 @@ func TestRecoveryRedoesARestore(t *testing.T) {
 	}
 }
 
+func TestRecoveryTellsWhichNamesakeWasWrittenLast(t *testing.T) {
+	const atMs = recoveredMs - dayMs
+	type upload struct{ writtenMs, uploadedMs int64 }
+	for name, tt := range map[string]struct {
+		successor upload
+		first     []upload
+		filler    bool
+		restored  bool
+	}{
+		"a backfill":                    {upload{atMs, atMs + 1}, []upload{{5, atMs + minuteMs}, {6, atMs + hourMs}}, false, true},
+		"a late upload of the replaced": {upload{atMs, atMs + minuteMs}, []upload{{atMs + 10, atMs + 20}}, false, true},
+		"a filler in the trash":         {upload{atMs, atMs + 1}, []upload{{atMs + 10, atMs + 20}}, true, true},
+		"a backlog in the trash":        {upload{atMs, atMs + 1}, []upload{{5, atMs + hourMs}, {6, atMs + hourMs + 1000}}, false, false},
+		"a backfill of the successor":   {upload{5, atMs + minuteMs}, []upload{{atMs + 10, atMs + 20}}, false, false},
+	} {
+		p := newLostCluster(t)
+		p.mustApply(setLevel(FeatureLevelUndelete))
+		p.create("orders", 1)
+		for _, u := range tt.first {
+			p.uploadAt("orders", u.writtenMs, u.uploadedMs)
+		}
+		p.trash(1)
+		p.create("orders", 1)
+		p.uploadAt("orders", tt.successor.writtenMs, tt.successor.uploadedMs)
+		p.objects[len(p.objects)-1].Footer.CreatedMs = tt.successor.uploadedMs
+		if tt.filler {
+			p.putFiller(objectAt(atMs+hourMs), "orders", 10)
+		}
+		v, _ := p.runRecovery(nil)
+		require.Equal(t, tt.restored, storedTopic(v, 2).Trashed(), name)
+		require.EqualValues(t, 1, v.Generations().Newest, "the trash has raised the level to one that has generations")
+	}
+}
+
 // A deleted topic uploads its pending records, even after its successor's.
 func TestLateUploadDoesNotRestoreATopic(t *testing.T) {
 	for _, backup := range []string{"none", "live", "trashed"} {

@@ -105,7 +105,7 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	}
 	for s := range stranded {
 		if s.EndOffset > max(end, doubtfulEnd) { // Otherwise, another upload has its records.
-			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket, and its offsets will be reused; "+
+			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket; "+
 				"if their object was deleted, both may hold writes that were acknowledged as durable, so restore it before the recovery")
 		}
 	}

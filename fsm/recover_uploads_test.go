@@ -198,7 +198,7 @@ func TestRecoveryWarnsThatAStrandedUploadMayBeDurable(t *testing.T) {
 	_, report := p.runRecovery(backup)
 	require.Empty(t, report.Missing(), "an ordinary disaster must not require --accept-loss")
 	require.Len(t, report.Skipped, 1)
-	require.Regexp(t, "offsets will be reused.*acknowledged as durable", report.Skipped[0].Reason)
+	require.Regexp(t, "uploaded in parallel.*acknowledged as durable", report.Skipped[0].Reason)
 }
 
 func TestRecoveryKeepsAParallelUploadAfterATrim(t *testing.T) {

@@ -141,6 +141,9 @@ func (sw *snapshotWriter) header(v *View) {
 		FloorsSinceIndex: v.floorsSinceIndex,
 		EpochFloor:       v.placements.epochFloor,
 		Generations:      v.generations.proto(),
+
+		OutageStartMs: v.outage.startMs,
+		OutageEndMs:   v.outage.endMs,
 	})
 }
 
@@ -188,7 +191,7 @@ func (sw *snapshotWriter) topics(v *View) {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Topic{Topic: &metav1.TopicItem{
 			Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, PartitionIds: t.PartitionIDs,
 			CompactionHeld: t.CompactionHeld, FirstProducerId: t.FirstProducerID, Mirror: t.Mirror,
-			Deletion: t.Deletion.proto(), RestoreId: t.RestoreID, Erasure: t.Erasure,
+			Deletion: t.Deletion.proto(), RestoreId: t.RestoreID, Erasure: t.Erasure, RecoveredRetentionMs: t.recoveredRetentionMs,
 		}}})
 		for _, id := range t.PartitionIDs {
 			if sw.err != nil {

@@ -82,6 +82,8 @@ type Topic struct {
 	// Erasure is nil unless this is an automatic dead-letter topic, and a client has asked to delete records of its job
 	// topic. Callers must not modify it.
 	Erasure *metav1.LetterErasure
+
+	recoveredRetentionMs int64 // see View.RetentionPaused
 }
 
 // NumPartitions returns how many partitions the topic has.
@@ -109,8 +111,8 @@ type Partition struct {
 	MovedMs int64
 	// Pinned excludes the partition from the balancer's moves.
 	Pinned bool
-	// OffsetGaps holds the offsets that recoveries and forced promotions have skipped. Only the last gap can be pending;
-	// see PendingGapEnd.
+	// OffsetGaps holds the offsets that recoveries and forced promotions have skipped, here or at a mirror's source.
+	// Only the last gap can be pending; see PendingGapEnd.
 	OffsetGaps offsetset.Set
 
 	topic        topicKey // see View.TopicOf

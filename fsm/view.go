@@ -26,6 +26,7 @@ type View struct {
 	nextPartition   uint64
 	recoveryID      string
 	recoveredFrom   string
+	outage          outage
 	lastNodeNumber  int32
 	// securityModeUnknown is set between a recovery and WithInitialMode, if the feature level wrongly suggests that the
 	// metadata has a security mode.

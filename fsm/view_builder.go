@@ -103,6 +103,7 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		nextPartition:   h.GetNextPartitionId(),
 		recoveryID:      h.GetRecoveryId(),
 		recoveredFrom:   h.GetRecoveredFrom(),
+		outage:          outage{startMs: h.GetOutageStartMs(), endMs: h.GetOutageEndMs()},
 		lastNodeNumber:  h.GetLastNodeNumber(),
 		shareGeneration: h.GetShareGeneration(),
 
@@ -236,6 +237,7 @@ func (b *viewBuilder) topic(t *metav1.TopicItem) error {
 		Name: t.GetName(), UUID: uuid, Config: t.GetConfig(), CreatedMs: t.GetCreatedMs(), PartitionIDs: t.GetPartitionIds(),
 		CompactionHeld: t.GetCompactionHeld(), FirstProducerID: t.GetFirstProducerId(), Mirror: t.GetMirror(),
 		Deletion: newDeletion(t.GetDeletion()), RestoreID: t.GetRestoreId(), Erasure: t.GetErasure(),
+		recoveredRetentionMs: t.GetRecoveredRetentionMs(),
 	})
 	return nil
 }

@@ -3,6 +3,9 @@ package integration_test
 import (
 	"context"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -117,4 +120,54 @@ func TestConsumersSkipNoRecordAfterARecovery(t *testing.T) {
 	offset, err := produce(callContext(t), n, topic, 0, "newest", streamhousev1.Acks_ACKS_QUORUM)
 	require.NoError(t, err)
 	require.EqualValues(t, next+len(want)+fsm.OffsetGap, offset)
+}
+
+// A volume snapshot that includes the bucket cannot tell that it is old. The manual's procedure gives it an offset gap.
+func TestConsumersSkipNoRecordAfterAReturnToACopyOfTheWholeCluster(t *testing.T) {
+	t.Parallel()
+	const topic = "ledger"
+	objects, copies := t.TempDir(), t.TempDir()
+	c := harness.StartCluster(t, harness.Options{Nodes: 1, ObjectDir: objects, Flags: fastUploadFlags(map[string]string{"shards": "1"})})
+	n := c.Nodes[0]
+	c.CreateTopic(topic, 1, nil)
+	write := func(value string) int64 {
+		offset, err := produce(callContext(t), n, topic, 0, value, streamhousev1.Acks_ACKS_QUORUM)
+		require.NoError(t, err)
+		return offset
+	}
+	start := func() {
+		c.Start()
+		c.WaitInSync(syncTimeout)
+	}
+	copyDir := func(from, to string) {
+		out, err := exec.CommandContext(t.Context(), "cp", "-a", from+"/.", to).CombinedOutput() // The S3 server needs the extended attributes.
+		require.NoError(t, err, "%s", out)
+	}
+	volumes := map[string]string{n.Dir: filepath.Join(copies, "node"), filepath.Join(objects, harness.Bucket): filepath.Join(copies, "bucket")}
+	write("copied")
+	n.Stop()
+	for dir, saved := range volumes {
+		copyDir(dir, saved)
+	}
+	start()
+	position := write("read, and then lost") + 1
+	n.Kill()
+	for dir, saved := range volumes {
+		require.NoError(t, os.RemoveAll(dir))
+		copyDir(saved, dir)
+	}
+
+	start()
+	c.WaitUploaded(topic, syncTimeout)
+	n.Stop()
+	plan, _, err := runRecover(t, c, "--execute")
+	require.NoError(t, err)
+	require.EqualValues(t, 1, plan.Records)
+	n.Wipe()
+	start()
+	write("new")
+	res, err := consume(callContext(t), n, topic, 0, position, time.Second)
+	require.NoError(t, err)
+	require.Len(t, res.GetRecords(), 1)
+	require.Equal(t, "new", string(res.GetRecords()[0].GetValue()))
 }

@@ -10,8 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/mirror/copier"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
 )
@@ -41,6 +43,26 @@ func TestProgressOfABacklog(t *testing.T) {
 		f.addTopic("b")
 		f.wait(syncInterval)
 		require.Greater(t, f.stored("b").Mirror.GetCaughtUpMs(), f.stored("b").CreatedMs, "the end of a first copy is saved at once")
+	})
+}
+
+func TestRatesOmitAnOffsetGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.start("a")
+		f.setEnds("a", fsm.OffsetGap+1000)
+		f.wait(time.Second)
+		p, _ := f.group.View().Partition(f.stored("a").PartitionIDs[0])
+		f.group.MustApply(t, fsm.NewCommand(&metav1.CommitSegments{
+			Object: "gap.seg", ObjectBytes: 2, Shard: p.Shard, Segments: []*metav1.SegmentEntry{{
+				PartitionId: p.ID, EndOffset: fsm.OffsetGap + 100, SizeBytes: 1, IndexPosition: 1, IndexBytes: 1, Mirrored: true,
+				OffsetGaps: offsetset.Below(fsm.OffsetGap).Encode(),
+			}},
+		}))
+		f.wait(time.Second)
+		progress := f.topic("a").GetProgress()
+		require.InDelta(t, 50, progress.GetRecordsPerSecond(), 49)
+		require.NotNil(t, progress.RemainingSeconds, "the source does not write faster than the mirror copies")
 	})
 }
 

@@ -58,6 +58,7 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 		promote := &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}
 		if sel.view.FeatureLevel() >= fsm.FeatureLevelSafeDefaults {
 			promote.OffsetGap, promote.SourceEnds = PromotionGap, uncopiedEnds(sel.view, status)
+			promote.Changelogs = findChangelogs(pending, status, &n)
 		}
 		change.Change = &metav1.ChangeMirror_Promote_{Promote: promote}
 		switch {
@@ -136,6 +137,19 @@ func uncopiedEnds(view *fsm.View, status *streamhousev1.GetMirrorResponse) map[u
 		}
 	}
 	return ends
+}
+
+// findChangelogs returns the names of the topics that get no offset gap, and adds a notice for each.
+func findChangelogs(pending selection, status *streamhousev1.GetMirrorResponse, n *source.Notices) []string {
+	var groupNames []string
+	for _, g := range status.GetGroups() {
+		groupNames = append(groupNames, g.GetName())
+	}
+	names := pending.where(func(t *fsm.Topic) bool { return t.IsStreamsChangelog(true, groupNames) }).names()
+	for _, name := range names {
+		n.Addf(noticeTopic, name, "gets no offset gap, as Kafka Streams needs for a changelog; move any other consumer back to its copied end")
+	}
+	return names
 }
 
 // noteKnownGaps adds what is missing according to the metadata leader's status. It does not use the source.

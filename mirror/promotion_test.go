@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -116,6 +117,21 @@ func TestForcedPromotionNeedsNoSource(t *testing.T) {
 		f.requireStates("promoted", "promoted", "mirroring")
 		f.promote(true, "c")
 		require.True(t, f.mirror().GroupsReleased)
+	})
+}
+
+func TestForcedPromotionNamesTheChangelogsThatGetNoOffsetGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.addTopic("app-counts-changelog", "cleanup.policy=compact", "message.timestamp.type=CreateTime")
+		f.addTopic("shop-db-changelog", "cleanup.policy=compact")
+		f.start()
+		notices := noticeText(f.promote(true).GetNotices())
+		for name, isChangelog := range map[string]bool{"app-counts-changelog": true, "shop-db-changelog": false} {
+			p, _ := f.group.View().Partition(f.stored(name).PartitionIDs[0])
+			require.Equal(t, isChangelog, len(p.OffsetGaps) == 0, name)
+			require.Equal(t, isChangelog, strings.Contains(notices, name+": gets no offset gap"), notices)
+		}
 	})
 }
 

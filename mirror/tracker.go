@@ -17,6 +17,9 @@ const (
 	rateSamples = 10
 	// freshFor is how long a copy that has reached the last known ends of an idle source counts as having no lag.
 	freshFor = 2 * pollTimeout
+	// gapThreshold is more than a partition gains between two polls, unless it skips an offset gap. The copy learns the
+	// extent of that gap only when it gets there.
+	gapThreshold = fsm.OffsetGap / 2
 
 	unknownOffset = -1
 )
@@ -75,7 +78,9 @@ func (tr *tracker) observeSource(t *fsm.Topic, offsets map[source.TopicPartition
 			continue
 		}
 		if known := tr.sourceEnds[i]; known != unknownOffset {
-			tr.total.written += end.Offset - known
+			if gained := end.Offset - known; gained < gapThreshold {
+				tr.total.written += gained
+			}
 			tr.busy = tr.busy || end.Offset > known
 		}
 		tr.sourceEnds[i] = end.Offset
@@ -140,9 +145,9 @@ func (tr *tracker) observeCopy(view *fsm.View, t *fsm.Topic, nowMs, windowMs int
 		p, _ := view.Partition(t.PartitionIDs[i])
 		for j := len(p.Segments) - 1; j >= 0 && p.Segments[j].EndOffset > from; j-- {
 			seg := &p.Segments[j]
-			added := seg.EndOffset - max(seg.BaseOffset, from) // A merged segment is only partly new.
+			added := p.CountOffsets(max(seg.BaseOffset, from), seg.EndOffset) // A merged segment is only partly new.
 			tr.total.records += added
-			tr.total.bytes += int64(float64(seg.SizeBytes) * float64(added) / float64(seg.EndOffset-seg.BaseOffset))
+			tr.total.bytes += int64(float64(seg.SizeBytes) * float64(added) / float64(max(p.CountOffsets(seg.BaseOffset, seg.EndOffset), 1)))
 		}
 	}
 	tr.counted, tr.total.timeMs = copiedEnds(view, t), nowMs

@@ -34,6 +34,9 @@ func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs i
 			continue
 		}
 		c := t.EffectiveConfig()
+		if view.RetentionPaused(t, nowMs) {
+			c.RetentionMs = fsm.Unlimited
+		}
 		for _, id := range t.PartitionIDs {
 			p, ok := view.Partition(id)
 			if !ok {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 func TestBackupFromTheFutureIsDeletedWithALaterOne(t *testing.T) {
@@ -33,4 +34,12 @@ func TestSchemaDeletedInTheFutureIsPurged(t *testing.T) {
 		require.Zero(t, fullBackupsDue(c.View().Schemas(), time.Now()))
 		require.Equal(t, keptFullBackups, fullBackupsDue(c.View().Schemas(), time.Now().Add(-720*time.Hour)))
 	})
+}
+
+// The correction belongs to the process, so this test must not run in parallel with others.
+func TestBackupIsDatedLikeAnUpload(t *testing.T) {
+	const behind = 48 * time.Hour
+	clustertime.Set(clustertime.Correction{Steps: clustertime.Steps(time.Now()), Known: true, Offset: behind})
+	defer clustertime.Set(clustertime.Correction{})
+	require.WithinDuration(t, time.Now().Add(behind), timeOf(newPosition("", 1).id), time.Hour)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -91,4 +92,21 @@ func TestLoadReturnsLaterEpochs(t *testing.T) {
 	}
 	_, err := g.Load(t.Context(), views[2], views[2].SlotsOf(0), parseSlotState)
 	require.ErrorIs(t, err, object.ErrUnavailable, "an unavailable object store is not data loss")
+}
+
+func TestPlanKnowsAChangelogByTheGroupOfItsApplication(t *testing.T) {
+	b := newBackedUpSlot(t)
+	b.m.apply(fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevel}))
+	for _, name := range []string{"g-counts-changelog", "shop-db-changelog"} {
+		b.m.apply(fsm.NewCommand(&metav1.CreateTopic{
+			Name: name, Uuid: []byte(name[:16]), Partitions: 1, Config: map[string]string{fsm.ConfigCleanupPolicy: "compact"},
+		}))
+	}
+	b.m.checkpoint(b.bucket)
+	require.NoError(t, b.Save(t.Context(), "C", 0, "", 5, []byte("0 0 1")))
+	c := testCluster
+	c.OffsetGap, c.ParseGroups = 100, parseSlotState
+	p, err := NewPlan(t.Context(), b.bucket, c)
+	require.NoError(t, err)
+	require.Equal(t, []int64{0, 100}, []int64{p.Report.Topics[0].Partitions[0].OffsetGap, p.Report.Topics[1].Partitions[0].OffsetGap})
 }

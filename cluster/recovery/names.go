@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/streamhouse/streamhouse/internal/clustertime"
 )
 
 // Object names, relative to the cluster id:
@@ -64,9 +66,10 @@ type position struct {
 	id    string // the ULID
 }
 
-// newPosition returns the position for a new backup.
+// newPosition returns the position for a new backup. It is dated like an upload, because a recovery compares them.
 func newPosition(recoveryID string, index uint64) position {
-	return position{epoch: epochOf(recoveryID), index: index, id: ulid.Make().String()}
+	id := ulid.MustNew(ulid.Timestamp(clustertime.Latest()), ulid.DefaultEntropy())
+	return position{epoch: epochOf(recoveryID), index: index, id: id.String()}
 }
 
 func (p position) name(prefix string) string {

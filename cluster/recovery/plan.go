@@ -39,6 +39,8 @@ type Cluster struct {
 	ReplacedWindow time.Duration
 	// OffsetGap becomes fsm.Recovery.OffsetGap.
 	OffsetGap int64
+	// ParseGroups reads the backups of consumer groups. If it is nil, the plan knows no group.
+	ParseGroups ParseGroups
 }
 
 // Plan is a recovery that has been computed but not executed.
@@ -135,12 +137,39 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	if p.Unfinished, r.UnreadableEnds, err = readUnfinished(ctx, b, p.View); err != nil {
 		return nil, err
 	}
-	if len(r.UnreadableEnds) > 0 { // Only the first result could tell which indexes are the last ones.
+	if r.Groups, err = p.readGroups(ctx, b); err != nil {
+		return nil, err
+	}
+	if len(r.UnreadableEnds)+len(r.Groups) > 0 { // Only the first result could tell which indexes and groups to read.
 		if p.View, p.Report, err = fsm.Recover(r); err != nil {
 			return nil, err
 		}
 	}
 	return p, nil
+}
+
+// readGroups returns the names of the consumer groups with saved offsets, if they can tell a changelog of Kafka Streams
+// from an ordinary topic.
+func (p *Plan) readGroups(ctx context.Context, b object.Bucket) (names []string, err error) {
+	if p.cluster.ParseGroups == nil || !slices.ContainsFunc(slices.Collect(p.View.StoredTopics()), (*fsm.Topic).NamedLikeChangelog) {
+		return nil, nil
+	}
+	var slots []uint32
+	for slot := range uint32(fsm.GroupSlots) {
+		slots = append(slots, slot)
+	}
+	saved, err := (&GroupBackups{Bucket: b}).Load(ctx, p.View, slots, p.cluster.ParseGroups)
+	if err != nil {
+		return nil, fmt.Errorf("read the backups of the consumer groups: %w", err)
+	}
+	for _, slot := range saved {
+		for _, item := range slot.Offsets {
+			if o := item.GetGroupOffset(); o != nil {
+				names = append(names, o.GetGroup())
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names))), nil
 }
 
 // findObjects runs the plan's search.

@@ -19,6 +19,8 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/units"
+	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -59,6 +61,10 @@ type recoverJSON struct {
 	Trash []recoverTopicJSON `json:"trash,omitempty"`
 	// Restored lists the topics that leave the trash, because their objects show that they had been restored.
 	Restored []string `json:"restored_topics,omitempty"`
+	// BackupOutdated means that later metadata backups have failed, or are corrupt or missing.
+	BackupOutdated bool `json:"backup_outdated,omitempty"`
+	// RetentionPauseMs is how long retention by time would pause if the nodes started now.
+	RetentionPauseMs int64 `json:"retention_pause_ms,omitempty"`
 }
 
 type recoverRegistryJSON struct {
@@ -74,6 +80,8 @@ type recoverTopicJSON struct {
 	TopicUUID     string                 `json:"topic_uuid"`
 	ConfigUnknown bool                   `json:"config_unknown"`
 	Partitions    []recoverPartitionJSON `json:"partitions"`
+	// LiftedLimits holds the retention limits of an outdated backup. The topic has unlimited retention instead.
+	LiftedLimits map[string]string `json:"lifted_limits,omitempty"`
 }
 
 type recoverPartitionJSON struct {
@@ -192,7 +200,7 @@ func (a *app) recoverCluster(ctx context.Context, opts recoverOptions) error {
 		cluster.AuditRequests, cluster.LostPageObjects = math.MaxInt, math.MaxInt
 	}
 	cluster.ReplacedWindow = opts.undeleteWindow
-	cluster.OffsetGap = opts.offsetGap
+	cluster.OffsetGap, cluster.ParseGroups = opts.offsetGap, shard.ParseGroupBackup
 	plan, err := recovery.NewPlan(ctx, bucket, cluster)
 	if err != nil {
 		return fmt.Errorf("cluster %s: %w", cluster.ID, err)
@@ -263,6 +271,7 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 		},
 	}
 	j.UnauditedSegments, j.FurtherMissingSegments = p.Unaudited, p.FurtherMissing
+	j.BackupOutdated, j.RetentionPauseMs = r.BackupOutdated, r.RetentionPauseMs
 	for ref := range p.View.References() {
 		if ref.DeletedMs == 0 {
 			j.SealedSegments += ref.Page.Segments
@@ -293,6 +302,7 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 
 func newRecoverTopicJSON(plan *recovery.Plan, t fsm.RecoveredTopic) recoverTopicJSON {
 	tj := recoverTopicJSON{Topic: t.Name, TopicUUID: uuid.UUID(t.UUID).String(), ConfigUnknown: t.ConfigUnknown, Partitions: []recoverPartitionJSON{}}
+	tj.LiftedLimits = t.LiftedLimits
 	for _, p := range t.Partitions {
 		pj := recoverPartitionJSON{Partition: p.Number, LogStart: p.LogStart, End: p.End, Records: p.Records, Gaps: []recoverGapJSON{}}
 		pj.NextOffset, pj.Compacted, pj.NewestRecordTime = p.End+p.OffsetGap, p.Compacted, newestRecordTime(plan.View, p.ID)
@@ -420,7 +430,7 @@ func (a *app) recoveredState(t recoverTopicJSON, p recoverPartitionJSON) string 
 	if len(parts) > 0 {
 		return a.style.Bad(strings.Join(parts, "; "))
 	}
-	if t.ConfigUnknown {
+	if t.ConfigUnknown || t.LiftedLimits != nil {
 		return a.style.Warn("config unknown, retention unlimited")
 	}
 	return "contiguous, end unverified"
@@ -431,6 +441,7 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 	for _, d := range j.Damaged {
 		a.logf("a newer metadata backup is unreadable: %s", d)
 	}
+	a.printRetentionWarnings(j)
 	for _, problem := range j.Registry.Problems {
 		a.logf("schema registry: %s", problem)
 	}
@@ -474,7 +485,26 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 			"\"streamhouse mirror status %[1]s\" does not show, with --force, and then run \"streamhouse mirror resume %[1]s\"", name)
 	}
 	if users := j.UsersWithoutPassword; len(users) > 0 {
+		a.logf("users, tokens and ACLs are those of the metadata backup from %s; access that was revoked later is valid again, "+
+			"so revoke it again before clients can reach the nodes", j.CheckpointTime)
 		a.logf("passwords are not recovered; tokens and certificates stay valid. Run \"streamhouse user password NAME\" for each of "+
 			"these users that logs in with a password: %s", strings.Join(users, ", "))
+	}
+}
+
+// printRetentionWarnings says where the recovery keeps records for longer than their topics' configs did.
+func (a *app) printRetentionWarnings(j *recoverJSON) {
+	if j.BackupOutdated {
+		a.logf("the metadata backup is outdated, and may lack a raised retention; the topics get unlimited retention until you set their limits")
+	}
+	for _, t := range j.Topics {
+		if limits := t.LiftedLimits; limits != nil && !fsm.IsLetterTopic(t.Topic) { // Dead letters follow the limits of their topic.
+			a.logf("to return to the limits in the backup, run: streamhouse topic alter %s --config %s=%s --config %s=%s --execute", t.Topic,
+				fsm.ConfigRetentionMs, limits[fsm.ConfigRetentionMs], fsm.ConfigRetentionBytes, limits[fsm.ConfigRetentionBytes])
+		}
+	}
+	if j.RetentionPauseMs > 0 {
+		a.logf("once the nodes start, retention by time pauses for as long as the outage has lasted, and for at most a day; so far that is %s",
+			units.FormatDuration((time.Duration(j.RetentionPauseMs) * time.Millisecond).Round(time.Second)))
 	}
 }

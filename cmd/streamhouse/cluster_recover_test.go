@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -58,6 +59,36 @@ func TestRecoverNamesChangelogsWithoutAnOffsetGap(t *testing.T) {
 	require.Contains(t, out.String(), `"next_offset": 109`)
 	require.Contains(t, out.String(), "topic app-store-changelog gets no offset gap")
 	require.NotContains(t, out.String(), "topic db-changelog gets")
+}
+
+func TestRecoverSaysWhatTheBackupMayHaveMissed(t *testing.T) {
+	state := fsm.New()
+	for i, cmd := range []*metav1.Command{
+		fsm.NewCommand(&metav1.InitCluster{ClusterId: "C", ClusterName: "c", Shards: 1}),
+		fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevel}),
+		fsm.NewCommand(&metav1.ChangeAccess{PutUsers: []*metav1.PutUser{{Name: "alice", CreatedMs: 1}}}),
+	} {
+		res, err := state.Apply(uint64(i+1), cmd)
+		require.NoError(t, err)
+		require.Nil(t, res.GetRejection())
+	}
+	limits := map[string]string{fsm.ConfigRetentionMs: "60000", fsm.ConfigRetentionBytes: "-1"}
+	plan := &recovery.Plan{
+		View: state.View(), Checkpoint: "backup", CheckpointTime: time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC),
+		Report: &fsm.RecoveryReport{
+			BackupOutdated: true, RetentionPauseMs: 600_000,
+			Topics: []fsm.RecoveredTopic{{Name: "t", LiftedLimits: limits, Partitions: []fsm.RecoveredPartition{{End: 9}}}},
+		},
+	}
+	var out bytes.Buffer
+	a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
+	require.NoError(t, a.writeRecovery(output.Table, newRecoverJSON(recovery.Cluster{}, plan, false)))
+	for _, want := range []string{
+		"retention unlimited", "topic alter t --config retention.ms=60000 --config retention.bytes=-1 --execute", "so far that is 10m",
+		"ACLs are those of the metadata backup from 2026-03-04T05:06:07",
+	} {
+		require.Contains(t, out.String(), want)
+	}
 }
 
 func TestRecoverListsAbortedTransactions(t *testing.T) {

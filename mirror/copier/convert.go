@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -82,6 +83,23 @@ func (c *chunk) add(b record.Batch, aborted bool, maxBatchBytes int) error {
 	}
 	c.end, c.sparse = max(c.end, end), c.sparse || sparse && end > c.end
 	return nil
+}
+
+// offsetGaps returns the offset gaps of the source that end in the chunk. A fetch in a gap returns its filler, so a gap
+// is never split between chunks.
+func (c *chunk) offsetGaps() (gaps offsetset.Set) {
+	from := c.base
+	for _, b := range c.batches {
+		switch n := b.GapLength(); n {
+		case 0:
+		case record.MaxGapLength: // The gap may be longer than its filler can say.
+			gaps.Add(from, b.NextOffset())
+		default:
+			gaps.Add(max(from, b.NextOffset()-n), b.NextOffset())
+		}
+		from = b.NextOffset()
+	}
+	return gaps
 }
 
 // abortFilter finds the aborted batches of one response. The response lists the aborted transactions that overlap it,

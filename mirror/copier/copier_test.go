@@ -18,6 +18,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -48,6 +49,25 @@ func TestCopiesCommittedRecordsAndCountsThem(t *testing.T) {
 		f.change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_Delete_{Delete: &metav1.ChangeMirror_Delete{DeleteTopics: true}}})
 		advance(time.Second)
 		require.EqualValues(f.t, -1, n.metric("copied_bytes_total"))
+	})
+}
+
+func TestRecordsTheOffsetGapsOfTheSource(t *testing.T) {
+	withFixture(t, options{}, func(f *fixture) {
+		const promotionGap = 2*fsm.OffsetGap + 7 // more than its filler can say
+		f.addTopic("a", 1)
+		f.write("a", 3)
+		f.logs.Edit("a", func(l *sourcetest.Log) {
+			l.Remove(2, 3)
+			l.SkipGap(fsm.OffsetGap)
+			l.Write(-1, f.record(1))
+			l.SkipGap(promotionGap)
+			l.Write(-1, f.record(1))
+		})
+		f.start()
+		f.awaitCopy("a")
+		want := offsetset.Set{{From: 3, To: 3 + fsm.OffsetGap}, {From: 4 + fsm.OffsetGap, To: 4 + fsm.OffsetGap + promotionGap}}
+		require.Equal(f.t, want, f.partition("a", 0).OffsetGaps)
 	})
 }
 

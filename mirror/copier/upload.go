@@ -126,7 +126,7 @@ func (p *partition) planSegment(c chunk) plannedSegment {
 		c.batches = append(c.batches, record.NewFiller(c.end-1))
 	}
 	s := plannedSegment{chunk: c, partition: p, description: segment.Partition{
-		ID: p.id, Topic: p.topic.Name, TopicUUID: p.topic.UUID, Number: p.number, Mirrored: true,
+		ID: p.id, Topic: p.topic.Name, TopicUUID: p.topic.UUID, Number: p.number, Mirrored: true, OffsetGaps: c.offsetGaps().Encode(),
 	}}
 	for _, b := range c.batches {
 		if p.transactional = p.transactional || b.Transactional(); !b.Control() {

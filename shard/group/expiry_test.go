@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -136,6 +137,20 @@ func TestValidOffsetsOutlastTheRetention(t *testing.T) {
 	f.trim(ids[0], 5)
 	f.trim(ids[1], 6)
 	require.Equal(t, ids[:1], f.expireAfter(time.Second), "an offset at the log start offset is valid")
+}
+
+func TestOffsetInADeletedOffsetGapIsValid(t *testing.T) {
+	f := newKafkaFixture(t, fsm.FeatureLevel)
+	ids := f.createTopic("t", 2)
+	recovered, _, err := fsm.Recover(&fsm.Recovery{ID: "R1", Base: f.meta.View(), ClusterID: "C1", Shards: 1, OffsetGap: 100})
+	require.NoError(t, err)
+	var snapshot bytes.Buffer
+	require.NoError(t, fsm.WriteSnapshot(recovered, &snapshot))
+	require.NoError(t, f.meta.Restore(&snapshot))
+	require.NoError(t, f.commitAs("", -1, Offset{PartitionID: ids[0], Offset: 5}, Offset{PartitionID: ids[1], Offset: 5}))
+	f.trim(ids[0], 100)
+	f.trim(ids[1], 101)
+	require.Equal(t, ids[:1], f.expireAfter(100*testRetention), "only the second partition has lost a record that the group has not read")
 }
 
 func TestOneValidOffsetKeepsAllOffsetsOfAGRPCGroup(t *testing.T) {

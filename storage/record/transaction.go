@@ -56,7 +56,22 @@ func NewFiller(offset int64) Batch { return newFiller(offset, 0) }
 
 // NewGapFiller returns the filler at the last offset of the offset gap [from, to). The length of the gap takes the
 // place of the coordinator's epoch, so that a mirror can tell lost records from compacted ones.
-func NewGapFiller(from, to int64) Batch { return newFiller(to-1, uint32(min(to-from, math.MaxInt32))) }
+func NewGapFiller(from, to int64) Batch { return newFiller(to-1, uint32(min(to-from, MaxGapLength))) }
+
+// MaxGapLength is the highest length that the filler of an offset gap can hold. The gap itself may be longer.
+const MaxGapLength = math.MaxInt32
+
+// GapLength returns the length of the offset gap that ends with the batch, or 0 if it is not the filler of one.
+func (b Batch) GapLength() int64 {
+	if b.Control() && b.ProducerID() == FillerProducerID {
+		for r, err := range b.All() {
+			if err == nil {
+				return GapBefore(r.Value)
+			}
+		}
+	}
+	return 0
+}
 
 // GapBefore returns the number of offsets in the offset gap that ends with a filler, given the value of its record.
 func GapBefore(value []byte) int64 {

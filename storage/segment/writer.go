@@ -40,6 +40,8 @@ type Partition struct {
 	Transactions *Transactions
 	// Mirrored is set if a mirror has copied the records from another cluster.
 	Mirrored bool
+	// OffsetGaps holds the offset gaps of that cluster within the segment, as an encoded offsetset.Set.
+	OffsetGaps []byte
 	// UncommittedOffsets is the number of offsets directly before the segment whose uploads are still in flight.
 	UncommittedOffsets int64
 }
@@ -290,7 +292,7 @@ func (s *openSegment) entry(indexAt, indexBytes int64) *metav1.SegmentEntry {
 	return &metav1.SegmentEntry{
 		PartitionId: s.partition.ID, BaseOffset: s.index.base, EndOffset: s.index.end,
 		Position: uint64(s.position), SizeBytes: uint64(s.index.sizeBytes), MaxTimestampMs: s.maxTimestampMs,
-		IndexPosition: uint64(indexAt), IndexBytes: uint64(indexBytes), Mirrored: s.partition.Mirrored,
+		IndexPosition: uint64(indexAt), IndexBytes: uint64(indexBytes), Mirrored: s.partition.Mirrored, OffsetGaps: s.partition.OffsetGaps,
 		FirstUploadMs: s.partition.Merge.FirstUploadMs, LastUploadMs: s.partition.Merge.LastUploadMs, Level: s.partition.Merge.Level,
 	}
 }

@@ -1594,7 +1594,9 @@ type ChangeMirror_Promote struct {
 	// Both fields are ignored below feature level 20.
 	OffsetGap int64 `protobuf:"varint,5,opt,name=offset_gap,json=offsetGap,proto3" json:"offset_gap,omitempty"`
 	// The last known ends at the source, by partition ID.
-	SourceEnds    map[uint64]int64 `protobuf:"bytes,6,rep,name=source_ends,json=sourceEnds,proto3" json:"source_ends,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	SourceEnds map[uint64]int64 `protobuf:"bytes,6,rep,name=source_ends,json=sourceEnds,proto3" json:"source_ends,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The names of the topics that get no offset gap, because they are changelogs of Kafka Streams.
+	Changelogs    []string `protobuf:"bytes,20,rep,name=changelogs,proto3" json:"changelogs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1667,6 +1669,13 @@ func (x *ChangeMirror_Promote) GetOffsetGap() int64 {
 func (x *ChangeMirror_Promote) GetSourceEnds() map[uint64]int64 {
 	if x != nil {
 		return x.SourceEnds
+	}
+	return nil
+}
+
+func (x *ChangeMirror_Promote) GetChangelogs() []string {
+	if x != nil {
+		return x.Changelogs
 	}
 	return nil
 }
@@ -1793,7 +1802,7 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
 	"\x0fTrimLimitsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xe8\x17\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x88\x18\n" +
 	"\fChangeMirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x17\n" +
@@ -1872,7 +1881,7 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x0fCancelPromotion\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\x1a\xbb\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x1a\xdb\x02\n" +
 	"\aPromote\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x14\n" +
@@ -1882,7 +1891,10 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\n" +
 	"offset_gap\x18\x05 \x01(\x03R\toffsetGap\x12Z\n" +
 	"\vsource_ends\x18\x06 \x03(\v29.streamhouse.meta.v1.ChangeMirror.Promote.SourceEndsEntryR\n" +
-	"sourceEnds\x1a=\n" +
+	"sourceEnds\x12\x1e\n" +
+	"\n" +
+	"changelogs\x18\x14 \x03(\tR\n" +
+	"changelogs\x1a=\n" +
 	"\x0fSourceEndsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1ah\n" +

@@ -220,7 +220,10 @@ type SegmentEntry struct {
 	MarkerLeadMs int64 `protobuf:"varint,13,opt,name=marker_lead_ms,json=markerLeadMs,proto3" json:"marker_lead_ms,omitempty"`
 	// True if a mirror wrote the segment. It is set in footers and in CommitSegments, but the manifest does not keep it. It
 	// requires feature level 14.
-	Mirrored      bool `protobuf:"varint,14,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	Mirrored bool `protobuf:"varint,14,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	// The offset gaps of the source that a mirror has copied with this segment, as an encoded set. Like mirrored, it is
+	// set in footers and in CommitSegments. It is ignored below feature level 20.
+	OffsetGaps    []byte `protobuf:"bytes,20,opt,name=offset_gaps,json=offsetGaps,proto3" json:"offset_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -353,6 +356,13 @@ func (x *SegmentEntry) GetMirrored() bool {
 	return false
 }
 
+func (x *SegmentEntry) GetOffsetGaps() []byte {
+	if x != nil {
+		return x.OffsetGaps
+	}
+	return nil
+}
+
 // SegmentTransactions summarizes the transactions that the index of a segment lists.
 type SegmentTransactions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -472,7 +482,11 @@ type SnapshotHeader struct {
 	// The epoch offset of a new partition without a known predecessor.
 	EpochFloor int32 `protobuf:"varint,23,opt,name=epoch_floor,json=epochFloor,proto3" json:"epoch_floor,omitempty"`
 	// Absent below feature level 19.
-	Generations   *Generations `protobuf:"bytes,24,opt,name=generations,proto3" json:"generations,omitempty"`
+	Generations *Generations `protobuf:"bytes,24,opt,name=generations,proto3" json:"generations,omitempty"`
+	// The last trace of the cluster before its recovery, and the start of the first recovered node. Until that start,
+	// outage_end_ms is the time of the recovery. Both require feature level 20.
+	OutageStartMs int64 `protobuf:"varint,30,opt,name=outage_start_ms,json=outageStartMs,proto3" json:"outage_start_ms,omitempty"`
+	OutageEndMs   int64 `protobuf:"varint,31,opt,name=outage_end_ms,json=outageEndMs,proto3" json:"outage_end_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +687,20 @@ func (x *SnapshotHeader) GetGenerations() *Generations {
 		return x.Generations
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetOutageStartMs() int64 {
+	if x != nil {
+		return x.OutageStartMs
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetOutageEndMs() int64 {
+	if x != nil {
+		return x.OutageEndMs
+	}
+	return 0
 }
 
 // Generations describes the generations in the names of objects.
@@ -1325,9 +1353,11 @@ type TopicItem struct {
 	// The number that the topic's last restore took from the counter of partition IDs, or 0.
 	RestoreId uint64 `protobuf:"varint,10,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
 	// Set only in an automatic dead-letter topic. It requires feature level 20.
-	Erasure       *LetterErasure `protobuf:"bytes,11,opt,name=erasure,proto3" json:"erasure,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Erasure *LetterErasure `protobuf:"bytes,11,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// The retention.ms that the topic had at the last recovery, or 0. It requires feature level 20.
+	RecoveredRetentionMs int64 `protobuf:"varint,20,opt,name=recovered_retention_ms,json=recoveredRetentionMs,proto3" json:"recovered_retention_ms,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *TopicItem) Reset() {
@@ -1435,6 +1465,13 @@ func (x *TopicItem) GetErasure() *LetterErasure {
 		return x.Erasure
 	}
 	return nil
+}
+
+func (x *TopicItem) GetRecoveredRetentionMs() int64 {
+	if x != nil {
+		return x.RecoveredRetentionMs
+	}
+	return 0
 }
 
 // LetterErasure records the requests to delete records of a topic, which also apply to their automatic dead letters.
@@ -2587,7 +2624,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x127\n" +
-	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\x92\x04\n" +
+	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\xb3\x04\n" +
 	"\fSegmentEntry\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -2607,14 +2644,16 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x05level\x18\v \x01(\rR\x05level\x12L\n" +
 	"\ftransactions\x18\f \x01(\v2(.streamhouse.meta.v1.SegmentTransactionsR\ftransactions\x12$\n" +
 	"\x0emarker_lead_ms\x18\r \x01(\x03R\fmarkerLeadMs\x12\x1a\n" +
-	"\bmirrored\x18\x0e \x01(\bR\bmirrored\"\xc3\x01\n" +
+	"\bmirrored\x18\x0e \x01(\bR\bmirrored\x12\x1f\n" +
+	"\voffset_gaps\x18\x14 \x01(\fR\n" +
+	"offsetGaps\"\xc3\x01\n" +
 	"\x13SegmentTransactions\x12(\n" +
 	"\runstable_from\x18\x01 \x01(\x03H\x00R\funstableFrom\x88\x01\x01\x12&\n" +
 	"\faborted_from\x18\x02 \x01(\x03H\x01R\vabortedFrom\x88\x01\x01\x12\x19\n" +
 	"\bdata_end\x18\x03 \x01(\x03R\adataEnd\x12\x1c\n" +
 	"\tabandoned\x18\x04 \x01(\bR\tabandonedB\x10\n" +
 	"\x0e_unstable_fromB\x0f\n" +
-	"\r_aborted_from\"\xcf\a\n" +
+	"\r_aborted_from\"\x9b\b\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2644,7 +2683,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x12floors_since_index\x18\x16 \x01(\x04R\x10floorsSinceIndex\x12\x1f\n" +
 	"\vepoch_floor\x18\x17 \x01(\x05R\n" +
 	"epochFloor\x12B\n" +
-	"\vgenerations\x18\x18 \x01(\v2 .streamhouse.meta.v1.GenerationsR\vgenerations\"\xf0\x01\n" +
+	"\vgenerations\x18\x18 \x01(\v2 .streamhouse.meta.v1.GenerationsR\vgenerations\x12&\n" +
+	"\x0foutage_start_ms\x18\x1e \x01(\x03R\routageStartMs\x12\"\n" +
+	"\routage_end_ms\x18\x1f \x01(\x03R\voutageEndMs\"\xf0\x01\n" +
 	"\vGenerations\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\rR\x06newest\x12\x1b\n" +
 	"\topened_ms\x18\x02 \x01(\x03R\bopenedMs\x12#\n" +
@@ -2699,7 +2740,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1c.streamhouse.meta.v1.ReplicaR\breplicas\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12,\n" +
-	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xa2\x04\n" +
+	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xd8\x04\n" +
 	"\tTopicItem\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12B\n" +
@@ -2714,7 +2755,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"restore_id\x18\n" +
 	" \x01(\x04R\trestoreId\x12<\n" +
-	"\aerasure\x18\v \x01(\v2\".streamhouse.meta.v1.LetterErasureR\aerasure\x1a9\n" +
+	"\aerasure\x18\v \x01(\v2\".streamhouse.meta.v1.LetterErasureR\aerasure\x124\n" +
+	"\x16recovered_retention_ms\x18\x14 \x01(\x03R\x14recoveredRetentionMs\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x01\n" +
