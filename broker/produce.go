@@ -313,6 +313,9 @@ func (b *Broker) buildBatch(ctx context.Context, planned *plannedWrite, ref loca
 	for i := range records {
 		r := &records[i]
 		bytes, err := b.checkRecord(r, ref.Topic, limit, compacted)
+		if err == nil { // checkRecord omits this, because it also checks the dead letters of records that are already stored.
+			err = record.CheckHeaderCost(len(r.Headers), bytes)
+		}
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,8 @@ import "sync"
 
 // Limits restrict the batches that Check accepts. A zero size means no limit.
 type Limits struct {
-	// MaxRecordBytes limits the total size of one record's key, value and headers.
+	// MaxRecordBytes limits the total size of one record's key, value and headers. If it is set, a record must also pass
+	// CheckHeaderCost.
 	MaxRecordBytes int
 	// MaxBatchBytes limits the size of a batch, both compressed and decompressed.
 	MaxBatchBytes int
@@ -46,7 +47,7 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 // Check fully validates a batch that Parse has returned, including the producer fields and every decompressed record.
 // It rejects unknown attributes, and also transactional batches, control batches and LogAppendTime unless l allows
 // them. It also rejects a max timestamp that differs from the highest record timestamp, because lookups by time
-// rely on it. The errors are *TooLargeError, *MissingKeyError and *CorruptError.
+// rely on it. The errors are *TooLargeError, *MissingKeyError, *CorruptError and that of CheckHeaderCost.
 func (b Batch) Check(l Limits) (Stats, error) {
 	limit := MaxDecompressedBytes
 	if l.MaxBatchBytes > 0 {
@@ -126,6 +127,11 @@ func (b Batch) checkRecords(data []byte, l Limits) (Stats, error) {
 		previous = v.offsetDelta
 		if l.MaxRecordBytes > 0 && payload > l.MaxRecordBytes {
 			return Stats{}, &TooLargeError{What: "record", Bytes: payload, Limit: l.MaxRecordBytes}
+		}
+		if v.numHeaders > freeHeaders && l.MaxRecordBytes > 0 {
+			if err := CheckHeaderCost(v.numHeaders, payload); err != nil {
+				return Stats{}, err
+			}
 		}
 		if l.RequireKeys && v.key == nil {
 			keyless = append(keyless, i)

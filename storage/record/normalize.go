@@ -38,7 +38,7 @@ type KafkaRules struct {
 // the offset deltas of the records. It corrects the header in place. Correcting offset deltas changes the length of the
 // records, so in that case it returns a new batch.
 //
-// The errors are *InvalidRecordsError, *TooLargeError and *CorruptError.
+// The errors are *InvalidRecordsError, *TooLargeError, *CorruptError and that of CheckHeaderCost.
 func (b Batch) Normalize(r KafkaRules) (Batch, Stats, error) {
 	if len(b) > r.MaxBatchBytes {
 		return nil, Stats{}, &TooLargeError{What: "batch", Bytes: len(b), Limit: r.MaxBatchBytes}
@@ -105,6 +105,11 @@ func (b Batch) validateRecords(data []byte, r *KafkaRules, badType bool) (stats 
 		}
 		if payload > r.MaxMessageBytes && len(b) > r.MaxMessageBytes {
 			return Stats{}, false, &TooLargeError{What: "record", Bytes: payload, Limit: r.MaxMessageBytes}
+		}
+		if v.numHeaders > freeHeaders {
+			if err := CheckHeaderCost(v.numHeaders, payload); err != nil {
+				return Stats{}, false, err
+			}
 		}
 		timestampMs, ok := timestamp(base, v.timestampDelta)
 		if !ok {
