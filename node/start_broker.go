@@ -138,7 +138,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
 		Lag: n.admin.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
-		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer, Mirrors: n.mirrors, Peers: n.peers, Clients: n.clients,
+		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer, Mirrors: n.mirrors, Peers: n.peers, Clients: n.clients, View: n.group.View,
 	})
 	if err != nil {
 		return err

@@ -31,7 +31,7 @@ type Peer interface {
 type localPeer struct{ sampler *Sampler }
 
 func (p localPeer) RankSamples(_ context.Context, req *nodev1.RankSamplesRequest, _ ...grpc.CallOption) (*nodev1.RankSamplesResponse, error) {
-	return p.sampler.RankSamples(req), nil
+	return p.sampler.RankSamples(req)
 }
 
 func (p localPeer) ReadSamples(_ context.Context, req *nodev1.ReadSamplesRequest, _ ...grpc.CallOption) (*nodev1.ReadSamplesResponse, error) {

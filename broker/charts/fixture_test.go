@@ -79,7 +79,11 @@ func transmit[R any, P interface {
 func (r remote) RankSamples(ctx context.Context, req *nodev1.RankSamplesRequest, _ ...grpc.CallOption) (*nodev1.RankSamplesResponse, error) {
 	req = proto.CloneOf(req)
 	req.TimeMs -= r.node.skew.Milliseconds() // all nodes of a test read the same clock
-	return transmit(ctx, r.node, r.node.RankSamples(req))
+	res, err := r.node.RankSamples(req)
+	if err != nil {
+		return nil, err
+	}
+	return transmit(ctx, r.node, res)
 }
 
 func (r remote) ReadSamples(ctx context.Context, req *nodev1.ReadSamplesRequest, _ ...grpc.CallOption) (*nodev1.ReadSamplesResponse, error) {

@@ -17,6 +17,8 @@ const (
 	// maxCandidates is how many series a node offers for a panel. It exceeds maxLines, because the caller may not be
 	// allowed to see all of them, and because a series can be the busiest overall without being the busiest on any node.
 	maxCandidates = 24
+	// maxSelections limits the fields in a request, because each takes a few bytes but has a large result.
+	maxSelections = 128
 )
 
 // filter restricts a chart to a topic, a group or both. An empty string selects all.
@@ -46,12 +48,15 @@ func keyFromProto(k *nodev1.SampleKey) sampling.Key {
 }
 
 // RankSamples serves the RPC of the same name.
-func (s *Sampler) RankSamples(req *nodev1.RankSamplesRequest) *nodev1.RankSamplesResponse {
+func (s *Sampler) RankSamples(req *nodev1.RankSamplesRequest) (*nodev1.RankSamplesResponse, error) {
+	if n := len(req.GetFields()); n > maxSelections {
+		return nil, reason.Invalid("fields", "got %d fields; the limit is %d", n, maxSelections)
+	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	res := &nodev1.RankSamplesResponse{}
 	if s.first == 0 {
-		return res
+		return res, nil
 	}
 	res.ClockOffset = int64(math.Round(float64(time.Now().UnixMilli()-req.GetTimeMs()) / float64(Interval.Milliseconds())))
 	res.FirstTick, res.LastTick = s.tick-int64(s.seq-s.first), s.tick
@@ -62,7 +67,7 @@ func (s *Sampler) RankSamples(req *nodev1.RankSamplesRequest) *nodev1.RankSample
 		}
 		res.Rankings = append(res.Rankings, ranking)
 	}
-	return res
+	return res, nil
 }
 
 // rank returns the series with the highest scores.
@@ -110,6 +115,11 @@ func (s *Sampler) ReadSamples(req *nodev1.ReadSamplesRequest) (*nodev1.ReadSampl
 	step, points := req.GetStepTicks(), req.GetPoints()
 	if step < 1 || step > windowTicks || points < 1 || points > maxPoints {
 		return nil, reason.Invalid("points", "got %d points with a step of %d ticks; expected 1 to %d and 1 to %d", points, step, maxPoints, windowTicks)
+	}
+	hasTooManyKeys := func(sel *nodev1.SampleSelection) bool { return len(sel.GetKeys()) > maxLines }
+	if len(req.GetSelections()) > maxSelections || slices.ContainsFunc(req.GetSelections(), hasTooManyKeys) {
+		return nil, reason.Invalid("selections", "got %d; expected at most %d, with at most %d keys each",
+			len(req.GetSelections()), maxSelections, maxLines)
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -1,8 +1,10 @@
 package grpcserver
 
 import (
+	"encoding/binary"
 	"errors"
 	"reflect"
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -48,6 +50,8 @@ type fieldLayout struct {
 	message *layout // nil unless the field is a message
 	records bool    // the field is a list of records
 	encoded bool    // the field has the type bytes, and its handler decodes the message
+	framed  bool    // the encoded message follows its length, and other data may follow it
+	perByte int     // the cost of each byte, if the handler decodes a format other than Protobuf
 }
 
 // recordLayout describes the result of Records, which is much smaller than the generated structs.
@@ -59,7 +63,15 @@ var recordLayout = &layout{fields: []fieldLayout{
 var encodedFields = map[protoreflect.FullName]proto.Message{
 	"streamhouse.node.v1.ProposeMetadataRequest.command": (*metav1.Command)(nil),
 	"streamhouse.node.v1.RunGroupRequest.command":        (*metav1.GroupCommand)(nil),
+	handOverField: (*metav1.ShardMove)(nil),
 }
+
+const (
+	// handOverField has the length of its message in four bytes, then the message, and then record batches.
+	handOverField = "streamhouse.node.v1.HandOverRequest.entry"
+	// commitField has offsets of at least 17 bytes, each of which takes up to commitRatio times that in a growing slice.
+	commitField, commitRatio = "streamhouse.node.v1.RunTransactionRequest.commit", 8
+)
 
 var layouts sync.Map // reflect.Type → *layout
 
@@ -86,6 +98,9 @@ func newLayout(d protoreflect.MessageDescriptor, known map[protoreflect.FullName
 		switch {
 		case encodedFields[field.FullName()] != nil:
 			f.message, f.encoded = newLayout(encodedFields[field.FullName()].ProtoReflect().Descriptor(), known), true
+			f.framed = field.FullName() == handOverField
+		case field.FullName() == commitField:
+			f.perByte = commitRatio
 		case field.IsMap():
 			f.bytes, f.message = entryBytes, newLayout(field.Message(), known)
 		case field.IsList() && field.Message() == (*streamhousev1.Record)(nil).ProtoReflect().Descriptor():
@@ -139,6 +154,10 @@ func (l *layout) measure(b []byte, depth int) (c cost, _ error) {
 		case kind != protowire.BytesType:
 		case f.packed > 0:
 			inner.message = f.packed * countVarints(value)
+		case f.perByte > 0:
+			inner.message = f.perByte * len(value)
+		case f.framed:
+			inner, err = f.message.measure(unframe(value), depth+1)
 		case f.message != nil:
 			inner, err = f.message.measure(value, depth+1)
 		}
@@ -152,6 +171,15 @@ func (l *layout) measure(b []byte, depth int) (c cost, _ error) {
 		}
 	}
 	return c, nil
+}
+
+// unframe returns the message in a framed field, or nil if it is truncated.
+func unframe(b []byte) []byte {
+	const lengthBytes = 4
+	if len(b) < lengthBytes || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-lengthBytes) {
+		return nil
+	}
+	return b[lengthBytes:][:binary.BigEndian.Uint32(b)]
 }
 
 // countVarints counts the last bytes of varints. No request has a list of numbers with a fixed size.
@@ -177,5 +205,5 @@ func consumeField(b []byte) (number protowire.Number, kind protowire.Type, value
 	if n < 0 {
 		return 0, 0, nil, n
 	}
-	return number, kind, value[:len(value):len(value)], tag + n
+	return number, kind, slices.Clip(value), tag + n
 }

@@ -3,6 +3,7 @@ package grpcserver
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"runtime"
 	"slices"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -82,6 +84,26 @@ func TestEncodedCommandsAreMeasured(t *testing.T) {
 	}
 }
 
+func TestEntriesOfMovesAndCommitsAreMeasured(t *testing.T) {
+	g := NewGuard(Config{MaxRequestBytes: 16 << 20})
+	handOver := func(m *metav1.ShardMove) error {
+		move := marshal(t, m)
+		entry := append(binary.BigEndian.AppendUint32(nil, uint32(len(move))), move...)
+		release, err := receive(t.Context(), g, marshal(t, &nodev1.HandOverRequest{Entry: entry}), &nodev1.HandOverRequest{})
+		release()
+		return err
+	}
+	run := []*metav1.ShardMoveRun{{}}
+	require.NoError(t, handOver(&metav1.ShardMove{Runs: slices.Repeat(run, fsm.MaxMovePartitions)}))
+	require.ErrorContains(t, handOver(&metav1.ShardMove{Runs: slices.Repeat(run, 1<<20)}), "too many elements")
+
+	commit := marshal(t, &nodev1.RunTransactionRequest{Commit: make([]byte, 1<<20)})
+	release, err := receive(t.Context(), g, commit, &nodev1.RunTransactionRequest{})
+	defer release()
+	require.NoError(t, err)
+	require.EqualValues(t, commitRatio<<20, g.decoded.Bytes())
+}
+
 // Each list is as long as the limits allow, and its elements are as short as a client or a node can make them.
 func TestShortElementsAreAccepted(t *testing.T) {
 	g := NewGuard(Config{MaxRequestBytes: 16 << 20})
@@ -110,7 +132,7 @@ func TestShortElementsAreAccepted(t *testing.T) {
 	} {
 		got := req.ProtoReflect().New().Interface()
 		release, err := receive(t.Context(), g, marshal(t, req), got)
-		assert.NoError(t, err, "%T", req)
+		require.NoError(t, err, "%T", req)
 		if decoderOf(got) == nil {
 			assert.True(t, proto.Equal(req, got), "%T", req)
 		}

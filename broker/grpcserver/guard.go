@@ -106,6 +106,7 @@ func (g *Guard) register(reg prometheus.Registerer) {
 	callers := prometheus.Labels{"callers": g.cfg.Callers}
 	gauge("streamhouse_inflight_request_bytes", "Bytes of requests currently in flight, including requests that are still being received.", callers, g.Requests.Bytes)
 	gauge("streamhouse_inflight_request_limit_bytes", "Limit on the bytes of requests in flight, above which requests are rejected.", callers, g.Requests.MaxBytes)
+	gauge("streamhouse_inflight_decoded_bytes", "Memory reserved for decoded requests, in bytes.", callers, g.decoded.Bytes)
 	if len(g.cfg.LargeResponses) > 0 {
 		gauge("streamhouse_inflight_answer_bytes", "Bytes of responses that clients have requested but not yet read. The limit is the same as for requests.", nil, g.Responses.Bytes)
 	}

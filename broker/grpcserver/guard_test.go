@@ -29,10 +29,14 @@ func TestInflightBytesAreExported(t *testing.T) {
 	require.False(t, requests.Admit(t.Context(), 60))
 	ctx, response := responses.WithResponse(t.Context())
 	require.NoError(t, inflight.Reserve(ctx, 70))
+	require.NoError(t, g.decoded.Acquire(ctx, 80))
 	const text = `
 # HELP streamhouse_inflight_answer_bytes Bytes of responses that clients have requested but not yet read. The limit is the same as for requests.
 # TYPE streamhouse_inflight_answer_bytes gauge
 streamhouse_inflight_answer_bytes %d
+# HELP streamhouse_inflight_decoded_bytes Memory reserved for decoded requests, in bytes.
+# TYPE streamhouse_inflight_decoded_bytes gauge
+streamhouse_inflight_decoded_bytes{callers="clients"} %d
 # HELP streamhouse_inflight_request_bytes Bytes of requests currently in flight, including requests that are still being received.
 # TYPE streamhouse_inflight_request_bytes gauge
 streamhouse_inflight_request_bytes{callers="clients"} %d
@@ -40,10 +44,11 @@ streamhouse_inflight_request_bytes{callers="clients"} %d
 # TYPE streamhouse_inflight_request_limit_bytes gauge
 streamhouse_inflight_request_limit_bytes{callers="clients"} 100
 `
-	require.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(fmt.Sprintf(text, 70, 60))))
+	require.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(fmt.Sprintf(text, 70, 80, 60))))
 	requests.Release(60)
+	g.decoded.Release(80)
 	response.End()
-	require.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(fmt.Sprintf(text, 0, 0))))
+	require.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(fmt.Sprintf(text, 0, 0, 0))))
 }
 
 func TestWithDeadline(t *testing.T) {

@@ -53,7 +53,7 @@ func (s *service) GetGroups(ctx context.Context, req *nodev1.GetGroupsRequest) (
 	if err != nil {
 		return nil, err
 	}
-	groups, err := local.GroupCoordinator().Groups(ctx, req.GetGroups())
+	groups, err := local.GroupCoordinator().Groups(ctx, distinct(req.GetGroups()))
 	if err != nil {
 		return nil, err
 	}

@@ -27,6 +27,9 @@ func (t Target) CommitExternal(ctx context.Context, name string, offsets []group
 
 // CommitOffsets implements nodev1.NodeServiceServer.
 func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRequest) (*nodev1.CommitOffsetsResponse, error) {
+	if err := checkLength("offsets", len(req.GetOffsets()), maxListElements); err != nil {
+		return nil, err
+	}
 	local, err := s.local(req.GetShard())
 	if err != nil {
 		return nil, err
@@ -61,7 +64,7 @@ func (s *service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRequ
 			return &nodev1.FetchOffsetsResponse{Offsets: offsetsToProto(offsets)}, err
 		}
 	}
-	offsets, err := local.GroupCoordinator().Offsets(ctx, req.GetGroup(), req.GetPartitionIds())
+	offsets, err := local.GroupCoordinator().Offsets(ctx, req.GetGroup(), distinct(req.GetPartitionIds()))
 	return &nodev1.FetchOffsetsResponse{Offsets: offsetsToProto(offsets)}, err
 }
 

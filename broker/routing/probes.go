@@ -134,6 +134,7 @@ func (s *service) ProbePartitions(ctx context.Context, req *nodev1.ProbePartitio
 	for i, p := range req.GetProbes() {
 		probes[i] = lag.Probe{PartitionID: p.GetPartitionId(), Offset: p.GetOffset()}
 	}
+	req.Probes = nil // The response takes as much memory again.
 	results, err := lag.ServeProbes(ctx, probedReplica{local}, probes)
 	res := &nodev1.ProbePartitionsResponse{Results: make([]*nodev1.PartitionProbeResult, len(results))}
 	for i, r := range results {

@@ -67,6 +67,9 @@ func (s *service) sharePartitions(from *nodev1.SharePartitions) (*share.Leader, 
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := s.checkPartitionIDs(from.GetPartitionIds()); err != nil {
+		return nil, nil, err
+	}
 	keys := make([]share.Key, 0, len(from.GetPartitionIds()))
 	for _, id := range from.GetPartitionIds() {
 		if _, err = local.LeaderBounds(id); err == nil {

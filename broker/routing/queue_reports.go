@@ -141,6 +141,9 @@ func (s *service) queueLeader(ctx context.Context, number uint32, keys ...*nodev
 
 // GetQueuePartitions implements nodev1.NodeServiceServer.
 func (s *service) GetQueuePartitions(ctx context.Context, req *nodev1.GetQueuePartitionsRequest) (*nodev1.GetQueuePartitionsResponse, error) {
+	if err := checkLength("keys", len(req.GetKeys()), maxReportKeys); err != nil {
+		return nil, err
+	}
 	leader, err := s.queueLeader(ctx, req.GetShard(), req.GetKeys()...)
 	if err != nil {
 		return nil, err

@@ -28,6 +28,9 @@ type partitionSettlements struct {
 
 // SettleRecords implements nodev1.NodeServiceServer. All partitions share one commit.
 func (s *service) SettleRecords(ctx context.Context, req *nodev1.SettleRecordsRequest) (*nodev1.SettleRecordsResponse, error) {
+	if err := checkLength("settlements", len(req.GetSettlements()), maxListElements); err != nil {
+		return nil, err
+	}
 	res := &nodev1.SettleRecordsResponse{Results: make([]*streamhousev1.SettleResult, len(req.GetSettlements()))}
 	var ids []uint64
 	byID := make(map[uint64]*partitionSettlements)
@@ -80,6 +83,9 @@ func (t Target) RefundRecords(ctx context.Context, queue string, locks []*nodev1
 
 // RefundRecords implements nodev1.NodeServiceServer.
 func (s *service) RefundRecords(_ context.Context, req *nodev1.RefundRecordsRequest) (*nodev1.RefundRecordsResponse, error) {
+	if err := checkLength("locks", len(req.GetLocks()), maxListElements); err != nil {
+		return nil, err
+	}
 	local, err := s.local(req.GetShard())
 	if err != nil {
 		return nil, err

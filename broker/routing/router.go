@@ -72,7 +72,7 @@ func New(cfg Config) (*Router, error) {
 	}
 	return &Router{
 		cfg: cfg, leaders: newLeaderCache(), tracer: tracing.New(cfg.TracerProvider),
-		service: &service{cfg: ServerConfig{Replicas: cfg.Replicas}, polls: NewPolls()},
+		service: &service{cfg: ServerConfig{Replicas: cfg.Replicas, View: cfg.View}, polls: NewPolls()},
 	}, nil
 }
 

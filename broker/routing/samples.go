@@ -15,7 +15,7 @@ func (r *Router) Samples(nodeID string) (charts.Peer, bool) {
 
 // RankSamples implements nodev1.NodeServiceServer.
 func (s *service) RankSamples(_ context.Context, req *nodev1.RankSamplesRequest) (*nodev1.RankSamplesResponse, error) {
-	return s.cfg.Sampler.RankSamples(req), nil
+	return s.cfg.Sampler.RankSamples(req)
 }
 
 // ReadSamples implements nodev1.NodeServiceServer.

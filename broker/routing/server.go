@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/tracing"
@@ -65,6 +66,8 @@ type ServerConfig struct {
 	Metadata MetadataGroup
 	Joiner   Joiner
 	Digests  Digests
+	// View returns the latest metadata that this node has applied. If it is nil, a request may name any partitions.
+	View func() *fsm.View
 	// Peers relays status queries to leaders. If it is nil, a replica responds with its own status.
 	Peers Peers
 	// Report returns this node's report; see host.Reporter. It may be nil.

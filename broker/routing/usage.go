@@ -41,6 +41,9 @@ func (s *service) GetUsage(ctx context.Context, req *nodev1.GetUsageRequest) (*n
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkPartitionIDs(req.GetPartitionIds()); err != nil {
+		return nil, err
+	}
 	isElsewhere := func(id uint64) bool { return !local.Holds(id) }
 	moving := slices.ContainsFunc(req.GetPartitionIds(), isElsewhere)
 	usage, err := local.Usage(ctx, shard.UsageQuery{PartitionIDs: req.GetPartitionIds(), PendingOnly: req.GetPendingOnly()})

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// An input may take MaxRatio times its size to decode, plus AllowanceBytes.
-	MaxRatio       = 20
+	// MaxRatio is how many times its size an input may take to decode.
+	MaxRatio = 20
+	// AllowanceBytes is what an input of any size may take in addition.
 	AllowanceBytes = 1 << 20
 	// MinCountedBytes is the cost from which a request counts toward a limit on memory. Cheaper requests, such as
 	// heartbeats, never wait behind expensive ones.
