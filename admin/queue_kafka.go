@@ -44,13 +44,20 @@ type ShareOffset struct {
 // resolveShareTopic returns a topic if the caller may perform op on it, and sets the errors of missing partitions.
 func (a *Queues) resolveShareTopic(ctx context.Context, view *fsm.View, op access.Operation, st *ShareTopic) (*fsm.Topic, bool) {
 	t, exists := view.Topic(st.Name)
+	// A description does not show these errors, and one for each element would take 200 times the size of the request.
+	missing := func(describe func() *reason.Error) error {
+		if op == access.Describe {
+			return locate.ErrUnknownPartition
+		}
+		return describe()
+	}
 	if st.Err = a.auth.Authorize(ctx, op, access.Topic(st.Name)); st.Err == nil && !exists {
-		st.Err = locate.TopicNotFound(st.Name)
+		st.Err = missing(func() *reason.Error { return locate.TopicNotFound(st.Name) })
 	}
 	for i := range st.Partitions {
 		p := &st.Partitions[i]
 		if p.Err = st.Err; p.Err == nil && (p.Partition < 0 || int(p.Partition) >= t.NumPartitions()) {
-			p.Err = locate.PartitionNotFound(st.Name, p.Partition)
+			p.Err = missing(func() *reason.Error { return locate.PartitionNotFound(st.Name, p.Partition) })
 		}
 	}
 	if st.Err != nil {

@@ -51,8 +51,8 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 	if err := plan(s, c); err != nil {
 		return err
 	}
-	if n := len(c.GetAddAcls()) + len(c.GetRemoveAcls()) + len(c.GetSetQuotas()); n > maxChanges {
-		return reason.Invalid("changes", "got %d changes in one request; the limit is %d", n, maxChanges)
+	if err := checkChangeCount(len(c.GetAddAcls()) + len(c.GetRemoveAcls()) + len(c.GetSetQuotas())); err != nil {
+		return err
 	}
 	if _, err := s.Apply(c); err != nil { // validate the command first, to keep invalid commands out of the Raft log
 		return err
@@ -63,6 +63,13 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 	_, err = m.a.cfg.Metadata.Propose(ctx, fsm.NewCommand(c))
 	m.a.auditAccessChange(ctx, s, err, c)
 	return err
+}
+
+func checkChangeCount(n int) error {
+	if n > maxChanges {
+		return reason.Invalid("changes", "got %d changes in one request; the limit is %d", n, maxChanges)
+	}
+	return nil
 }
 
 // Whoami returns the security mode and the caller's identity. Invalid credentials are an error in every mode, so that
@@ -174,6 +181,9 @@ func (m Admin) changeACLs(ctx context.Context, remove, add []access.ACL, checkAd
 // SetQuotas atomically sets quotas. A rate of 0 removes a quota.
 func (m Admin) SetQuotas(ctx context.Context, quotas []access.Quota) error {
 	return m.change(ctx, func(_ *access.State, c *metav1.ChangeAccess) error {
+		if err := checkChangeCount(len(quotas)); err != nil {
+			return err
+		}
 		for _, q := range quotas {
 			c.SetQuotas = append(c.SetQuotas, q.Proto())
 		}

@@ -45,7 +45,7 @@ func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffset
 }
 
 // maxRepeatedPartitions limits the repetitions in a list of partitions. Each takes one byte, but gets its own result.
-const maxRepeatedPartitions = 1000
+const maxRepeatedPartitions = 100
 
 func checkPartitionList(numbers []int32) error {
 	switch {

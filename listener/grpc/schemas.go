@@ -263,6 +263,7 @@ func parseJSONField[T any](field, text string) (value *T, err error) {
 
 func inputOf(s *streamhousev1.Schema, normalize bool) (in registry.Input, err error) {
 	in = registry.Input{Type: schema.Type(s.GetType()), Text: s.GetText(), Normalize: normalize}
+	in.References = slices.Grow(in.References, len(s.GetReferences()))
 	for _, ref := range s.GetReferences() {
 		in.References = append(in.References, registry.Reference{Name: ref.GetName(), Subject: ref.GetSubject(), Version: cmp.Or(ref.GetVersion(), registry.Latest)})
 	}

@@ -108,7 +108,7 @@ func (s *securityService) ListAcls(ctx context.Context, _ *streamhousev1.ListAcl
 
 // SetQuotas implements streamhousev1.SecurityServiceServer.
 func (s *securityService) SetQuotas(ctx context.Context, req *streamhousev1.SetQuotasRequest) (*streamhousev1.SetQuotasResponse, error) {
-	var quotas []access.Quota
+	quotas := make([]access.Quota, 0, len(req.GetQuotas()))
 	for _, q := range req.GetQuotas() {
 		quotas = append(quotas, access.Quota{User: q.GetUser(), Kind: access.QuotaKind(q.GetKind()), PerSecond: q.GetPerSecond()})
 	}

@@ -85,3 +85,9 @@ func newLeaderlessCounter(reg prometheus.Registerer) prometheus.Counter {
 		Help: "Total number of Kafka Metadata responses in which a partition had no leader.",
 	})
 }
+
+func registerDecodedGauge(reg prometheus.Registerer, decoded *inflight.Limiter) {
+	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_kafka_decoded_bytes", Help: "Memory reserved for decoded Kafka requests and their results, in bytes.",
+	}, func() float64 { return float64(decoded.Bytes()) })
+}

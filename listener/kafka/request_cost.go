@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -15,14 +14,19 @@ import (
 
 // Unlike gRPC, the protocol has a result for each element of a request, even for an invalid one. That result takes more
 // memory than the decoded element, and a real name can be too short to pay for it. A request may therefore name what
-// the cluster has, and freeElements more, regardless of its size.
+// the cluster has, and some more, regardless of its size.
 const (
-	// outerBytes is what a handler needs for an element of an outermost list, such as a topic or a group.
+	// outerBytes is what a handler needs for an element of an outermost list, such as a topic or a group, or for
+	// a partition of a fetch.
 	outerBytes = 1 << 10
 	// innerBytes is what a handler needs for any other element, such as a partition or a config.
 	innerBytes = 256
-	// freeElements is the number of groups or transactional ids that a shard can coordinate.
+	// freeElements is the number of partitions in the largest topic, and of the groups or transactional ids that a shard
+	// can coordinate.
 	freeElements = 100_000
+	// freeTopics replaces it in any other outermost list, whose results are the largest. It is more than one request can
+	// create.
+	freeTopics = 25_000
 	// minElementBytes is charged even for the free elements, so that they cannot be empty.
 	minElementBytes = 64
 	// tagsBytes is the size of the map that holds the unknown tagged fields of a struct, and tagBytes that of an entry.
@@ -45,14 +49,15 @@ type requestCost struct {
 // from s.decoded, which the caller must release even after an error.
 func (s *Server) decode(ctx context.Context, req kmsg.Request, body []byte) (held int, err error) {
 	if len(body) >= minScannedBytes {
+		key, view := kmsg.Key(req.Key()), s.broker.View()
 		cost, _, err := measure(req, body)
 		if err == nil {
-			err = cost.check(len(body), s.broker.View())
+			err = cost.check(key, len(body), view)
 		}
 		if err != nil {
 			return 0, err
 		}
-		if n := cost.heldBytes(kmsg.Key(req.Key())); n >= decodecost.MinCountedBytes {
+		if n := cost.heldBytes(key, view); n >= decodecost.MinCountedBytes {
 			if err := s.decoded.Acquire(ctx, n); err != nil {
 				return 0, fmt.Errorf("wait for memory: %w", err)
 			}
@@ -66,16 +71,28 @@ func (s *Server) decode(ctx context.Context, req kmsg.Request, body []byte) (hel
 	return held, nil
 }
 
-func (c requestCost) check(size int, view *fsm.View) error {
-	outer, inner := max(c.outer-freeElements-view.NumTopics(), 0), max(c.inner-freeElements-view.NumPartitions(), 0)
-	return decodecost.Check("the request", size, c.decodedBytes+c.outer*minElementBytes+outer*outerBytes+inner*innerBytes)
+func (c requestCost) check(key kmsg.Key, size int, view *fsm.View) error {
+	freeOuter, perInner := freeTopics+view.NumTopics(), innerBytes
+	switch key {
+	case kmsg.FindCoordinator, kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.ShareGroupDescribe, kmsg.DeleteGroups,
+		kmsg.OffsetFetch, kmsg.DescribeTransactions:
+		freeOuter = freeElements + view.NumTopics()
+	case kmsg.Fetch:
+		perInner = outerBytes
+	default:
+	}
+	outer, inner := max(c.outer-freeOuter, 0), max(c.inner-freeElements-view.NumPartitions(), 0)
+	return decodecost.Check("the request", size, c.decodedBytes+c.outer*minElementBytes+outer*outerBytes+inner*perInner)
 }
 
 // heldBytes returns what a request counts toward the in-flight limit. The results do not count for a request that waits
-// for records or for other members, because it would keep other requests waiting for just as long.
-func (c requestCost) heldBytes(key kmsg.Key) int {
+// for records or for other members, because it would keep other requests waiting for just as long. A fetch of
+// partitions that do not exist does not wait.
+func (c requestCost) heldBytes(key kmsg.Key, view *fsm.View) int {
 	switch key {
-	case kmsg.Fetch, kmsg.ShareFetch, kmsg.JoinGroup, kmsg.SyncGroup:
+	case kmsg.Fetch:
+		return c.decodedBytes + max(c.inner-view.NumPartitions(), 0)*outerBytes
+	case kmsg.ShareFetch, kmsg.JoinGroup, kmsg.SyncGroup:
 		return c.decodedBytes
 	default:
 		return c.decodedBytes + c.outer*outerBytes + c.inner*innerBytes
@@ -157,47 +174,4 @@ func (d *costScanner) taggedFields(depth int) {
 			d.cost.decodedBytes += int(size) / 2 * tagBytes
 		}
 	}
-}
-
-// dropRepeatedQueries removes the repetitions from a request whose response describes each element. A description can
-// take a megabyte, and its repetition only a few bytes.
-func dropRepeatedQueries(req kmsg.Request) {
-	same := func(name string) string { return name }
-	switch r := req.(type) {
-	case *kmsg.DescribeGroupsRequest:
-		r.Groups = distinct(r.Groups, same)
-	case *kmsg.ConsumerGroupDescribeRequest:
-		r.Groups = distinct(r.Groups, same)
-	case *kmsg.ShareGroupDescribeRequest:
-		r.GroupIDs = distinct(r.GroupIDs, same)
-	case *kmsg.DescribeTransactionsRequest:
-		r.TransactionalIDs = distinct(r.TransactionalIDs, same)
-	case *kmsg.OffsetFetchRequest:
-		r.Groups = distinct(r.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
-	case *kmsg.DescribeShareGroupOffsetsRequest:
-		r.Groups = distinct(r.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
-	case *kmsg.DescribeConfigsRequest:
-		r.Resources = distinct(r.Resources, func(c kmsg.DescribeConfigsRequestResource) string {
-			return string(rune(c.ResourceType)) + c.ResourceName
-		})
-	}
-}
-
-// maxRepeatedQueries is how many repetitions a request keeps, because Kafka answers each of them.
-const maxRepeatedQueries = 8
-
-func distinct[T any](list []T, nameOf func(T) string) []T {
-	if len(list) <= maxRepeatedQueries {
-		return list
-	}
-	seen, repetitions := make(map[string]bool), 0
-	return slices.DeleteFunc(list, func(element T) bool {
-		name := nameOf(element)
-		if !seen[name] {
-			seen[name] = true
-			return false
-		}
-		repetitions++
-		return repetitions > maxRepeatedQueries
-	})
 }

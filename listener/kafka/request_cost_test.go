@@ -23,8 +23,8 @@ func fillRandomly(v reflect.Value, rng *rand.Rand) {
 			tags.Set(99, []byte("unknown"))
 			return
 		}
-		for i := range v.NumField() {
-			fillRandomly(v.Field(i), rng)
+		for _, field := range v.Fields() {
+			fillRandomly(field, rng)
 		}
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
@@ -71,7 +71,7 @@ func TestOnlyRequestsOfNearlyEmptyElementsAreTooExpensive(t *testing.T) {
 		body := req.AppendTo(nil)
 		cost, _, err := measure(req, body)
 		require.NoError(t, err)
-		return cost.check(len(body), fsm.New().View())
+		return cost.check(kmsg.Key(req.Key()), len(body), fsm.New().View())
 	}
 	groups, partitions := make([]string, freeElements), make([]int32, fsm.MaxPartitions)
 	require.ErrorContains(t, check(&kmsg.DescribeGroupsRequest{Groups: groups}), "too many elements")
@@ -81,6 +81,14 @@ func TestOnlyRequestsOfNearlyEmptyElementsAreTooExpensive(t *testing.T) {
 	require.NoError(t, check(&kmsg.DescribeGroupsRequest{Groups: groups}))
 	require.NoError(t, check(&kmsg.FindCoordinatorRequest{CoordinatorKeys: groups}))
 	require.ErrorContains(t, check(&kmsg.DescribeGroupsRequest{Groups: slices.Repeat(groups, 2)}), "too many elements")
+
+	require.NoError(t, check(&kmsg.DeleteTopicsRequest{Topics: make([]kmsg.DeleteTopicsRequestTopic, freeTopics)}))
+	require.ErrorContains(t, check(&kmsg.DeleteTopicsRequest{Topics: make([]kmsg.DeleteTopicsRequestTopic, freeElements)}), "too many")
+
+	fetch := &kmsg.FetchRequest{Topics: []kmsg.FetchRequestTopic{{Partitions: make([]kmsg.FetchRequestTopicPartition, fsm.MaxPartitions)}}}
+	require.NoError(t, check(fetch))
+	fetch.Topics = slices.Repeat(fetch.Topics, 5)
+	require.ErrorContains(t, check(fetch), "too many elements")
 
 	offsets := &kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{{
 		Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: partitions}},
@@ -110,6 +118,11 @@ func TestRepeatedQueriesAreDropped(t *testing.T) {
 	req := &kmsg.DescribeGroupsRequest{Groups: append(slices.Repeat([]string{"a"}, 1000), "b")}
 	dropRepeatedQueries(req)
 	require.Equal(t, append(slices.Repeat([]string{"a"}, 1+maxRepeatedQueries), "b"), req.Groups)
+
+	topics := []kmsg.OffsetFetchRequestTopic{{Topic: "t", Partitions: make([]int32, 1000)}, {Topic: "t", Partitions: []int32{0, 1}}}
+	dropRepeatedQueries(&kmsg.OffsetFetchRequest{Topics: topics})
+	require.Len(t, topics[0].Partitions, 1+maxRepeatedQueries)
+	require.Equal(t, []int32{1}, topics[1].Partitions)
 }
 
 func TestErrorOfEachPartitionDoesNotRepeatALongName(t *testing.T) {
@@ -117,9 +130,10 @@ func TestErrorOfEachPartitionDoesNotRepeatALongName(t *testing.T) {
 }
 
 func TestWaitingRequestsHoldOnlyTheirDecodedForm(t *testing.T) {
-	cost := requestCost{decodedBytes: 100, outer: 2, inner: 3}
-	for _, key := range []kmsg.Key{kmsg.Fetch, kmsg.ShareFetch, kmsg.JoinGroup, kmsg.SyncGroup} {
-		require.Equal(t, 100, cost.heldBytes(key), key.Name())
+	cost, view := requestCost{decodedBytes: 100, outer: 2, inner: 3}, fsm.New().View()
+	for _, key := range []kmsg.Key{kmsg.ShareFetch, kmsg.JoinGroup, kmsg.SyncGroup} {
+		require.Equal(t, 100, cost.heldBytes(key, view), key.Name())
 	}
-	require.Equal(t, 100+2*outerBytes+3*innerBytes, cost.heldBytes(kmsg.Metadata))
+	require.Equal(t, 100+2*outerBytes+3*innerBytes, cost.heldBytes(kmsg.Metadata, view))
+	require.Equal(t, 100+3*outerBytes, cost.heldBytes(kmsg.Fetch, view), "the partitions do not exist")
 }

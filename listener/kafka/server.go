@@ -30,8 +30,7 @@ type Config struct {
 	// NodeID is the id of this node.
 	NodeID string
 	// MaxInflightBytes limits the total size of the requests in flight. The same limit applies separately to their
-	// decoded form, and to responses.
-	// The default is 64 MiB.
+	// decoded form, and to responses. The default is 64 MiB.
 	MaxInflightBytes int64
 	// MaxRequestBytes limits the size of a request, and the total size of the records in a response. One produce
 	// request at a time may exceed it. The default is 16 MiB.
@@ -118,7 +117,8 @@ func NewServer(cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	responses := inflight.NewLimiter(cfg.MaxInflightBytes)
+	responses, decoded := inflight.NewLimiter(cfg.MaxInflightBytes), inflight.NewSoftLimiter(cfg.MaxInflightBytes)
+	registerDecodedGauge(cfg.Registerer, decoded)
 	shareSessions := newShareSessions(cfg.Admin.QueueService())
 	registerShareSessionGauge(cfg.Registerer, shareSessions)
 	return &Server{
@@ -127,7 +127,7 @@ func NewServer(cfg Config) (*Server, error) {
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
 		leaderless: newLeaderlessCounter(cfg.Registerer), software: lru.New[softwareKey, string](),
-		staleConnections: newStaleConnectionCounter(cfg.Registerer), decoded: inflight.NewSoftLimiter(cfg.MaxInflightBytes),
+		staleConnections: newStaleConnectionCounter(cfg.Registerer), decoded: decoded,
 		stallTimeout: stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
 	}, nil
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -28,7 +29,7 @@ func (c *requestContext) describeShareGroupOffsets(ctx context.Context, r *kmsg.
 			topics = make([]admin.ShareTopic, len(g.Topics))
 		}
 		for i, t := range g.Topics {
-			topics[i].Name = t.Topic
+			topics[i].Name, topics[i].Partitions = t.Topic, make([]admin.ShareOffset, 0, len(t.Partitions))
 			for _, number := range t.Partitions {
 				topics[i].Partitions = append(topics[i].Partitions, admin.ShareOffset{Partition: number})
 			}
@@ -41,6 +42,7 @@ func (c *requestContext) describeShareGroupOffsets(ctx context.Context, r *kmsg.
 		})
 		topics, err := describe(ctx, g.GroupID, topics)
 		out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID, ErrorCode: groupCode(err), ErrorMessage: c.message(ctx, err)}
+		out.Topics = slices.Grow(out.Topics, len(topics))
 		for i := range topics {
 			out.Topics = append(out.Topics, c.describeShareTopic(ctx, &topics[i], &settledBytes))
 		}
@@ -52,6 +54,7 @@ func (c *requestContext) describeShareGroupOffsets(ctx context.Context, r *kmsg.
 // describeShareTopic adds the size of the settled offsets that it includes to settledBytes.
 func (c *requestContext) describeShareTopic(ctx context.Context, t *admin.ShareTopic, settledBytes *int) kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
 	out := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: t.Name, TopicID: t.UUID}
+	out.Partitions = slices.Grow(out.Partitions, len(t.Partitions))
 	for _, p := range t.Partitions {
 		if codeOf(p.Err) == codeUnknownTopicOrPartition { // In Kafka, such a partition merely has no offset.
 			p.Err = nil
