@@ -1,9 +1,6 @@
-//go:build nightly
-
 package integration_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -16,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -30,24 +26,28 @@ import (
 const paddingField = 1000
 
 // grpcShapes returns the shapes of all RPCs for clients and for other nodes.
-func grpcShapes(t *testing.T, n *harness.Node) (shapes []shape) {
-	t.Helper()
-	conns := map[protoreflect.FullName]*grpc.ClientConn{
-		"streamhouse.v1": n.Conn, nodev1.File_streamhouse_node_v1_node_proto.Package(): dialAsNode(t, n),
-	}
+func grpcShapes() (shapes []shape) {
 	for file := range protoregistry.GlobalFiles.RangeFiles {
-		conn := conns[file.Package()]
-		for i := 0; conn != nil && i < file.Services().Len(); i++ {
+		for i := 0; (file.Package() == "streamhouse.v1" || isNodeFile(file)) && i < file.Services().Len(); i++ {
 			methods := file.Services().Get(i).Methods()
 			for j := range methods.Len() {
 				for _, path := range repeatablePaths(methods.Get(j).Input(), nil) {
-					shapes = append(shapes, grpcShape(conn, methods.Get(j), path))
+					for _, fill := range fillings {
+						last := path[len(path)-1]
+						if fill == emptyElements || last.Cardinality() == protoreflect.Repeated && hasContent(last) {
+							shapes = append(shapes, grpcShape(methods.Get(j), path, fill))
+						}
+					}
 				}
 			}
 		}
 	}
 	slices.SortFunc(shapes, func(a, b shape) int { return strings.Compare(a.name, b.name) })
 	return shapes
+}
+
+func isNodeFile(file protoreflect.FileDescriptor) bool {
+	return file.Package() == nodev1.File_streamhouse_node_v1_node_proto.Package()
 }
 
 // dialAsNode connects to the port on which a node serves the other nodes of its cluster.
@@ -89,48 +89,108 @@ func appendField(b []byte, number protowire.Number, value []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), value)
 }
 
-// encodePath encodes a request with empty elements at the end of a path. The messages on the way get their strings, so
-// that the handler reaches the list.
-func encodePath(path []protoreflect.FieldDescriptor, elements int) (b []byte) {
-	f, siblings := path[0], path[0].ContainingMessage().Fields()
-	for i := range siblings.Len() {
-		if s := siblings.Get(i); s.Kind() == protoreflect.StringKind && !s.IsList() && s.ContainingOneof() == nil {
-			b = appendField(b, s.Number(), []byte(costName))
-		}
-	}
+// sampledField is a field of the charts that has a series.
+const sampledField = "led_partitions"
+
+// appendScalar appends a string, or a number that identifies something, for element i. It omits any other field.
+func appendScalar(b []byte, f protoreflect.FieldDescriptor, fill filling, i int) []byte {
+	name := strings.TrimSuffix(string(f.Name()), "s")
 	switch {
-	case len(path) > 1:
-		return appendField(b, f.Number(), encodePath(path[1:], elements))
-	case f.IsPacked():
-		return appendField(b, f.Number(), make([]byte, elements))
-	default:
-		return append(b, bytes.Repeat(appendField(nil, f.Number(), nil), elements)...)
+	case fill == emptyElements:
+	case f.Kind() == protoreflect.StringKind && name == "field" && fill == existingElements:
+		return appendField(b, f.Number(), []byte(sampledField))
+	case f.Kind() == protoreflect.StringKind:
+		return appendField(b, f.Number(), []byte(fill.text(i)))
+	case f.Kind() == protoreflect.MessageKind || f.Kind() == protoreflect.BytesKind:
+	case slices.Contains([]string{"id", "partition_id", "step_tick", "point"}, name):
+		return protowire.AppendVarint(protowire.AppendTag(b, f.Number(), protowire.VarintType), fill.number(i)+1)
+	case fill == distinctElements && (name == "partition" || name == "key"):
+		return protowire.AppendVarint(protowire.AppendTag(b, f.Number(), protowire.VarintType), fill.number(i))
 	}
+	return b
 }
 
-func grpcShape(conn *grpc.ClientConn, m protoreflect.MethodDescriptor, path []protoreflect.FieldDescriptor) shape {
-	const size = costRequestBytes - 1024 // leaves capacity for the strings and the lengths
-	method := fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
-	name := method
+// scalars encodes the single fields of a message for element i. It stops after the first one that is not empty if short
+// is set.
+func scalars(m protoreflect.MessageDescriptor, fill filling, i int, short bool) (b []byte) {
+	for j := 0; j < m.Fields().Len() && (!short || len(b) == 0); j++ {
+		if f := m.Fields().Get(j); !f.IsList() && f.ContainingOneof() == nil {
+			b = appendScalar(b, f, fill, i)
+		}
+	}
+	return b
+}
+
+// hasContent reports whether the elements of a list depend on the filling.
+func hasContent(f protoreflect.FieldDescriptor) bool {
+	return f.Message() == nil || len(scalars(f.Message(), distinctElements, 0, true)) > 0
+}
+
+// encodeList encodes as many elements as fit into size bytes, up to limit.
+func encodeList(f protoreflect.FieldDescriptor, fill filling, limit, size int) (b []byte, elements int) {
+	var element []byte
+	for ; elements < limit; elements++ {
+		switch {
+		case elements > 0 && fill != distinctElements:
+		case f.IsPacked() && f.Name() == "partition_ids" && fill != emptyElements:
+			element = protowire.AppendVarint(element[:0], fill.number(elements)+1)
+		case f.IsPacked():
+			element = protowire.AppendVarint(element[:0], fill.number(elements))
+		case f.Message() != nil:
+			element = appendField(element[:0], f.Number(), scalars(f.Message(), fill, elements, true))
+		case f.Kind() == protoreflect.StringKind && fill != emptyElements:
+			element = appendScalar(element[:0], f, fill, elements)
+		default:
+			element = appendField(element[:0], f.Number(), []byte(fill.text(elements)))
+		}
+		if len(b)+len(element) > size {
+			break
+		}
+		b = append(b, element...)
+	}
+	if f.IsPacked() {
+		b = appendField(nil, f.Number(), b)
+	}
+	return b, elements
+}
+
+func grpcShape(m protoreflect.MethodDescriptor, path []protoreflect.FieldDescriptor, fill filling) shape {
+	const size = costRequestBytes - 1024 // leaves capacity for the messages around the list
+	name := string(m.Name())
+	if isNodeFile(m.ParentFile()) {
+		name = "node " + name
+	}
 	for _, f := range path {
 		name += " " + string(f.Name())
 	}
-	elementBytes := len(encodePath(path, 2)) - len(encodePath(path, 1))
-	return shape{name: name, size: size, elements: size / elementBytes, send: func(ctx context.Context, elements int) bool {
-		req := &emptypb.Empty{}
-		req.ProtoReflect().SetUnknown(appendField(encodePath(path, elements), paddingField, make([]byte, size-elements*elementBytes)))
-		if m.IsStreamingServer() { // A stream can accept a request without a response.
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, 500*time.Millisecond)
-			defer cancel()
+	return shape{name: fmt.Sprint(name, ": ", fill), send: func(ctx context.Context, n *costNode, elements int) int {
+		encoded, elements := encodeList(path[len(path)-1], fill, elements, size)
+		padding := make([]byte, max(size-len(encoded), 0))
+		// The messages around the list name what exists, so that the handler reaches the list.
+		for i, f := range slices.Backward(path) {
+			if i < len(path)-1 {
+				encoded = appendField(nil, f.Number(), encoded)
+			}
+			encoded = append(scalars(f.ContainingMessage(), existingElements, 0, false), encoded...)
 		}
+		req, res, conn := &emptypb.Empty{}, &emptypb.Empty{}, n.Conn
+		req.ProtoReflect().SetUnknown(appendField(encoded, paddingField, padding))
+		if isNodeFile(m.ParentFile()) {
+			conn = n.peer
+		}
+		timeout := time.Minute
+		if m.IsStreamingServer() { // A stream can accept a request without a response.
+			timeout = time.Second
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		method := fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
 		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
-		var res emptypb.Empty
 		if err == nil {
 			_, _ = stream.SendMsg(req), stream.CloseSend() // RecvMsg returns the error.
-			err = stream.RecvMsg(&res)
+			err = stream.RecvMsg(res)
 		}
-		encoded, _ := proto.Marshal(&res) // A produce stream has the error in its response.
-		return bytes.Contains(fmt.Append(encoded, err), []byte("too many elements"))
+		// A produce stream has the error in its response.
+		return affordableElements(fmt.Append(res.ProtoReflect().GetUnknown(), err), elements)
 	}}
 }

@@ -1,5 +1,3 @@
-//go:build nightly
-
 package integration_test
 
 import (
@@ -12,6 +10,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -22,9 +21,10 @@ import (
 
 // jsonSchema is the part of a schema in the OpenAPI document that leads to its lists.
 type jsonSchema struct {
-	Ref        string `json:"$ref"`
-	Properties map[string]jsonSchema
-	Items      *jsonSchema
+	Ref                  string `json:"$ref"`
+	Properties           map[string]jsonSchema
+	Items                *jsonSchema
+	AdditionalProperties any // an object if the schema is that of a map
 }
 
 // httpShapes returns the shapes of the routes in the OpenAPI document, and of the schema registry's routes.
@@ -39,17 +39,8 @@ func httpShapes(t *testing.T, n *harness.Node) (shapes []shape) {
 		Components struct{ Schemas map[string]jsonSchema }
 	}
 	require.NoError(t, json.Unmarshal(sendBody(callContext(t), t, http.MethodGet, n.URL("/api/v1/openapi.json"), ""), &document))
-	// A template is a body with %s in place of the elements.
 	add := func(method, route, template, element string, size int) {
-		url := n.URL(regexp.MustCompile(`\{\w+\}`).ReplaceAllString(route, costName))
-		shapes = append(shapes, shape{
-			name: fmt.Sprint(method, " ", route, " ", template, " of ", element), size: size, elements: size/(len(element)+1) - 100,
-			send: func(ctx context.Context, elements int) bool {
-				list := strings.Repeat(element+",", elements) + element
-				body := fmt.Sprintf(template, list+strings.Repeat(" ", size-len(template)-len(list)))
-				return strings.Contains(string(sendBody(ctx, t, method, url, body)), "too many elements")
-			},
-		})
+		shapes = append(shapes, httpShape(method, route, template, element, size))
 	}
 	for _, route := range slices.Sorted(maps.Keys(document.Paths)) {
 		for method, operation := range document.Paths[route] {
@@ -60,7 +51,11 @@ func httpShapes(t *testing.T, n *harness.Node) (shapes []shape) {
 			method = strings.ToUpper(method)
 			add(method, "/api/v1"+route, `{"unknown":[%s]}`, `{"":0}`, costRequestBytes)
 			for _, template := range listTemplates(body.Schema, document.Components.Schemas) {
-				for _, element := range []string{`{}`, `0`, `""`} {
+				elements := []string{`{}`, `0`, `""`, `"t"`, `"#"`, `#`}
+				if strings.Contains(template, "{%s}") {
+					elements = []string{`"#":""`, `"#":0`}
+				}
+				for _, element := range elements {
 					add(method, "/api/v1"+route, template, element, costRequestBytes)
 				}
 			}
@@ -77,10 +72,33 @@ func httpShapes(t *testing.T, n *harness.Node) (shapes []shape) {
 	return shapes
 }
 
-// listTemplates returns a template for each list in a schema.
+// httpShape returns the shape of a template, which is a body with %s in place of the elements. Each element has its
+// index in place of a #.
+func httpShape(method, route, template, element string, size int) shape {
+	name := fmt.Sprint(method, " ", route, " ", template, " of ", element)
+	route = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(route, costName)
+	before, after, indexed := strings.Cut(element, "#")
+	return shape{name: name, send: func(ctx context.Context, n *costNode, limit int) int {
+		var list []byte
+		elements := 0
+		for ; elements < limit && len(list) < size-len(template)-100; elements++ {
+			if list = append(list, before...); indexed {
+				list = strconv.AppendInt(list, int64(elements), 10)
+			}
+			list = append(append(list, after...), ',')
+		}
+		body := fmt.Sprintf(template, string(list[:len(list)-1])+strings.Repeat(" ", size-len(template)-len(list)))
+		return affordableElements(sendBody(ctx, n.t, method, n.URL(route), body), elements)
+	}}
+}
+
+// listTemplates returns a template for each list and each map in a schema.
 func listTemplates(s jsonSchema, components map[string]jsonSchema) (templates []string) {
 	if s.Ref != "" {
 		s = components[path.Base(s.Ref)]
+	}
+	if _, ok := s.AdditionalProperties.(map[string]any); ok {
+		templates = append(templates, "{%s}")
 	}
 	if s.Items != nil {
 		templates = append(templates, "[%s]")

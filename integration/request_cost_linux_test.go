@@ -1,20 +1,22 @@
-//go:build nightly
-
 package integration_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"net/http"
+	"hash/crc32"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/harness"
@@ -24,106 +26,205 @@ import (
 const (
 	// costRequestBytes is the node's limit on requests. It is small, because the test sends hundreds of that size.
 	costRequestBytes = 1 << 20
-	// costMemoryBytes is the cap on the node's memory.
-	costMemoryBytes = 640 << 20
-	// garbageFactor is how much more than its limit a request may allocate before the test measures its live memory. A
-	// slice that grows by appending allocates five times its size, but most of that is garbage immediately.
-	garbageFactor = 4
-	// liveFactor allows for the request's own bytes, and for the garbage that arises during a collection.
-	liveFactor = 2
-	// costName is the name of the topic that exists, and the value of every string that a shape needs.
+	// costLimitBytes is the memory that such a request may take.
+	costLimitBytes = decodecost.MaxRatio*costRequestBytes + decodecost.AllowanceBytes
+	// costSlackBytes allows for the encoded request, a handler's copy of a list, and a garbage collector that is late.
+	costSlackBytes = 12 << 20
+	// costCapBytes ends a node long before it endangers the machine.
+	costCapBytes = 640 << 20
+	// costSampleRate is the number of shapes of which CI sends one.
+	costSampleRate = 24
+	// costName is the name of a topic and of a consumer group that exist.
 	costName = "t"
 )
+
+// filling is the content of a list's elements. Each makes a different part of the node expensive.
+type filling string
+
+const (
+	emptyElements    filling = "empty"    // the most elements for the decoder
+	existingElements filling = "existing" // the largest results
+	distinctElements filling = "distinct" // the largest maps, and nothing to deduplicate
+)
+
+var fillings = []filling{emptyElements, existingElements, distinctElements}
+
+// text returns the strings of element i.
+func (f filling) text(i int) string {
+	switch f {
+	case existingElements:
+		return costName
+	case distinctElements:
+		return strconv.FormatInt(int64(i), 36)
+	default:
+		return ""
+	}
+}
+
+// number returns the partition of element i.
+func (f filling) number(i int) uint64 {
+	if f == distinctElements {
+		return uint64(i)
+	}
+	return 0
+}
 
 // shape is a request in which one list is as long as possible.
 type shape struct {
 	name string
-	// elements is how many elements fit into a request of size bytes.
-	elements, size int
-	// allowance is how many bytes the node may allocate regardless of the size.
-	allowance int
-	// send sends a request with that many elements, padded to size. It reports whether the node has rejected the request
-	// for its cost.
-	send func(ctx context.Context, elements int) (tooExpensive bool)
+	// send sends a request with at most that many elements, padded to the size limit. If the node rejects the request for
+	// its cost, send returns the number of elements to try next, and otherwise 0.
+	send func(ctx context.Context, n *costNode, elements int) (next int)
 }
 
-// Every list in every request is filled with the shortest elements, up to the size limit. The list is then halved until
-// the node decodes it, which is the most that a client can make the node spend. The shapes come from the definitions of
-// the protocols, so a new request or field is covered without a change here.
+// regressionShapes matches the shapes that CI always sends, because they have once taken hundreds of megabytes.
+var regressionShapes = regexp.MustCompile(
+	`^(ConsumePartitions open|ResetOffsets topics|CommitOffset offsets|ProduceBatch records): empty|` +
+		`^OffsetFetch v\d+ \[Topics Partitions\]: empty|^node (ReadSamples selections keys|GetGroups groups): existing|` +
+		`^node AwaitRecords from partition_ids: distinct|^DescribeShareGroupOffsets v\d+ \[Groups Topics\]: empty`,
+)
+
+// slowShapes matches the shapes that only a nightly run sends, because the node spends many seconds on their elements.
+var slowShapes = regexp.MustCompile(`^(ListOffsets|DeleteRecords|OffsetForLeaderEpoch|Fetch) v\d+ \[Topics Partitions\]|` +
+	`^(DeleteGroups|ShareGroupDescribe|DescribeShareGroupOffsets) v\d+ \[\w+\]`)
+
+// Every list in every request is filled with short elements up to the size limit, and then shortened until the node
+// decodes it, which is the most that a client can make the node spend. The measure is the peak of the node's resident
+// memory, as the kernel reports it. The shapes come from the definitions of the protocols, so a new request or field is
+// covered without a change here.
 func TestCostliestRequestsTakeMemoryInProportion(t *testing.T) {
 	t.Parallel()
+	first := startCostNode(t)
+	idle := first.status("RssAnon")
+	t.Logf("an idle node takes %d KiB", idle>>10)
+	protocols := []struct {
+		name   string
+		shapes []shape
+		limit  int
+	}{
+		{"HTTP", httpShapes(t, first.Node), costLimitBytes},
+		{"gRPC", grpcShapes(), costLimitBytes},
+		{"Kafka", kafkaShapes(t, first.kafka), costLimitBytes + kafkaAllowanceBytes},
+	}
+	first.Kill()
+	for _, p := range protocols {
+		t.Run(p.name, func(t *testing.T) {
+			require.Greater(t, len(p.shapes), 100, "too few shapes were derived")
+			// A node in a container gets this setting from its cap, and collects garbage before it reaches the cap.
+			env := fmt.Sprint("GOMEMLIMIT=", idle+p.limit)
+			n := startCostNode(t, env)
+			for _, s := range sampleShapes(p.shapes) {
+				started := time.Now()
+				peak := n.peakBytes(s) - idle
+				if peak > p.limit+costSlackBytes { // The node may still hold what earlier requests have stored.
+					n.Kill()
+					n = startCostNode(t, env)
+					peak = n.peakBytes(s) - idle
+				}
+				t.Logf("%s: %d MiB in %s", s.name, peak>>20, time.Since(started).Round(time.Millisecond))
+				assert.LessOrEqual(t, peak, p.limit+costSlackBytes, "the peak memory of %s", s.name)
+			}
+			n.prepare()
+			_, err := produce(callContext(t), n.Node, costName, 0, "v", streamhousev1.Acks_ACKS_QUORUM)
+			require.NoError(t, err)
+		})
+	}
+}
+
+// sampleShapes returns all shapes in a nightly run. Otherwise the choice depends only on the seed and the name.
+func sampleShapes(shapes []shape) []shape {
+	if harness.Nightly() {
+		return shapes
+	}
+	seed := cmp.Or(os.Getenv(envSeed), "1")
+	return slices.DeleteFunc(shapes, func(s shape) bool {
+		chosen := crc32.ChecksumIEEE([]byte(seed+s.name))%costSampleRate == 0 && !slowShapes.MatchString(s.name)
+		return !chosen && !regressionShapes.MatchString(s.name)
+	})
+}
+
+var costError = regexp.MustCompile(`would take (\d+) bytes of memory, which exceeds the limit of (\d+)`)
+
+// affordableElements returns how many elements the node would decode, if response rejects a request for its cost.
+func affordableElements(response []byte, elements int) int {
+	match := costError.FindSubmatch(response)
+	if match == nil {
+		return 0
+	}
+	cost, _ := strconv.Atoi(string(match[1]))
+	limit, _ := strconv.Atoi(string(match[2]))
+	return elements * limit / cost * 99 / 100
+}
+
+// costNode is the only node of a cluster, with a cap on its memory.
+type costNode struct {
+	*harness.Node
+
+	t       *testing.T
+	cluster *harness.Cluster
+	kafka   string
+	peer    *grpc.ClientConn
+}
+
+func startCostNode(t *testing.T, env ...string) *costNode {
+	t.Helper()
+	if os.Getenv(harness.EnvRace) == "1" {
+		t.Skip("the race detector multiplies the memory of a node")
+	}
 	flags := stableLeaderFlags(map[string]string{
 		"shards": "1", "http-api": "true", "max-request-bytes": fmt.Sprint(costRequestBytes), "max-record-bytes": "512KiB",
 	})
-	// A node in a container learns its limit, but it cannot see a cap on its address space.
-	env := []string{fmt.Sprint("GOMEMLIMIT=", costMemoryBytes/2)}
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: flags, Env: env})
-	kafka, n := c.ListenKafka()[0], c.Nodes[0]
+	n := &costNode{Node: c.Nodes[0], t: t, cluster: c, kafka: c.ListenKafka()[0]}
 	c.Start()
 	c.WaitInSync(syncTimeout)
-	c.CreateTopic(costName, 1, nil)
-	if os.Getenv(harness.EnvRace) != "1" { // the race detector multiplies memory usage
-		require.NoError(t, unix.Prlimit(n.Process().PID(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: costMemoryBytes, Max: costMemoryBytes}, nil))
-	}
-
-	allocated := func() int { return int(n.MustScrape(t).Sum("go_memstats_alloc_bytes_total", nil)) }
-	check := func(t *testing.T, shapes []shape, atLeast int) {
-		t.Helper()
-		require.GreaterOrEqual(t, len(shapes), atLeast, "too few shapes were derived")
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
-		defer cancel()
-		before := allocated()
-		for _, s := range shapes {
-			elements, requests, sent := s.elements, 1, time.Now()
-			for ; s.send(ctx, elements); elements /= 2 {
-				require.Positive(t, elements, "%s is rejected even without elements", s.name)
-				requests++
-			}
-			require.True(t, n.Running(), "%s has ended the node", s.name)
-			after, limit := allocated(), decodecost.MaxRatio*s.size+decodecost.AllowanceBytes+s.allowance
-			t.Logf("%s: %d times its size in %d requests and %s", s.name, (after-before)/s.size, requests, time.Since(sent))
-			// The node has only read the requests that it has rejected.
-			if after-before > garbageFactor*limit+2*requests*s.size && os.Getenv(harness.EnvRace) != "1" {
-				live := liveHeapGrowth(t, n, func() { s.send(ctx, elements) })
-				t.Logf("%s: %d times its size was live", s.name, live/s.size)
-				assert.Less(t, live, liveFactor*limit, "the live memory of %s", s.name)
-				after = allocated()
-			}
-			before = after
-		}
-	}
-	t.Run("HTTP", func(t *testing.T) { check(t, httpShapes(t, n), 30) })
-	t.Run("gRPC", func(t *testing.T) { check(t, grpcShapes(t, n), 60) })
-	t.Run("Kafka", func(t *testing.T) { check(t, kafkaShapes(t, kafka), 60) })
-
-	c.CreateTopic("after", 1, nil)
-	_, err := produce(callContext(t), n, "after", 0, "v", streamhousev1.Acks_ACKS_QUORUM)
-	require.NoError(t, err)
+	require.NoError(t, unix.Prlimit(n.Process().PID(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: costCapBytes, Max: costCapBytes}, nil))
+	n.peer = dialAsNode(t, n.Node)
+	n.prepare()
+	return n
 }
 
-var heapAlloc = regexp.MustCompile(`# HeapAlloc = (\d+)`)
-
-// liveHeapGrowth makes a node collect garbage continuously while send runs, and returns the highest growth of its heap.
-func liveHeapGrowth(t *testing.T, n *harness.Node, send func()) int {
-	t.Helper()
-	live := func() int {
-		match := heapAlloc.FindSubmatch(sendBody(callContext(t), t, http.MethodGet, n.URL("/debug/pprof/heap?gc=1&debug=1"), ""))
-		require.NotNil(t, match, "the heap profile has no statistics")
-		bytes, err := strconv.Atoi(string(match[1]))
-		require.NoError(t, err)
-		return bytes
-	}
-	before, done := live(), make(chan struct{})
-	go func() {
-		defer close(done)
-		send()
-	}()
-	defer func() { <-done }()
-	for peak := before; ; peak = max(peak, live()) {
-		select {
-		case <-done:
-			return peak - before
-		default:
+// prepare creates the topic and the group, which an earlier request may have deleted. The group's offset has long
+// metadata, so that a response cannot repeat it unnoticed.
+func (n *costNode) prepare() {
+	n.t.Helper()
+	n.cluster.CreateTopic(costName, 1, nil)
+	harness.Eventually(n.t, syncTimeout, "the group has an offset", func(ctx context.Context) error {
+		_, err := n.CommitOffset(ctx, &streamhousev1.CommitOffsetRequest{
+			Group: costName, Topic: costName, Offsets: []*streamhousev1.CommittedOffset{{Metadata: strings.Repeat("m", 1000)}},
+		})
+		if hasMembers := []string{"GROUP_NOT_EMPTY", "UNKNOWN_MEMBER"}; slices.Contains(hasMembers, harness.Reason(err)) {
+			return nil // An earlier request has joined the group, which keeps its offset.
 		}
+		return err
+	})
+}
+
+// peakBytes sends a shape, and returns the node's highest resident memory in the meantime, without that of its binary.
+func (n *costNode) peakBytes(s shape) int {
+	n.t.Helper()
+	n.prepare()
+	ctx, cancel := context.WithTimeout(n.t.Context(), 2*time.Minute)
+	defer cancel()
+	const resetPeak = "5" // see proc_pid_clear_refs(5)
+	require.NoError(n.t, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.Process().PID()), []byte(resetPeak), 0o600))
+	binary := n.status("RssFile")
+	for elements := costRequestBytes; elements > 0; {
+		elements = s.send(ctx, n, elements)
 	}
+	require.NoError(n.t, ctx.Err(), "no response to %s", s.name)
+	require.NoError(n.t, n.CheckLive(ctx), "%s has ended the node", s.name)
+	return n.status("VmHWM") - max(binary, n.status("RssFile"))
+}
+
+// status returns a size from the kernel's status of the node's process, in bytes.
+func (n *costNode) status(field string) int {
+	n.t.Helper()
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Process().PID()))
+	require.NoError(n.t, err)
+	_, value, _ := strings.Cut(string(text), field+":")
+	var kib int
+	_, err = fmt.Sscan(value, &kib)
+	require.NoError(n.t, err, "the status has no %s", field)
+	return kib << 10
 }
