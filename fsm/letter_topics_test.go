@@ -72,6 +72,47 @@ func TestLettersAreDeletedAndRestoredWithTheirTopic(t *testing.T) {
 	require.Nil(t, m.letters())
 }
 
+func TestFullTrashEvictsLettersOnlyWithTheirTopic(t *testing.T) {
+	// The topic "jobs" has the partition ids 1 and 2, its letters have 3, and "other" has 4.
+	for name, tc := range map[string]struct {
+		largest uint64
+		left    []string
+	}{
+		"large topic":   {1, []string{"__dead.jobs", "jobs"}},
+		"large letters": {3, []string{"__dead.jobs", "jobs"}},
+		"small topic":   {4, []string{"other"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newLetterMachine(t, FeatureLevelSafeDefaults)
+			m.mustApply(createTopic(3, "other", 1, nil))
+			m.mustApply(commit("small", 0, segment(4, 0, 1)))
+			for i := range 3 {
+				p, _ := m.state.View().Partition(tc.largest)
+				m.mustApply(commit(strconv.Itoa(i), 0, segment(p.ID, p.NextBase(), p.NextBase()+1)))
+			}
+			m.trash(1)
+			m.trash(3)
+			view := *m.state.View()
+			(&mutation{View: &view}).evictTrash(3, 1)
+			var left []string
+			for topic := range view.Trash() {
+				left = append(left, topic.Name)
+			}
+			require.ElementsMatch(t, tc.left, left)
+		})
+	}
+}
+
+func TestTopicThatEvictsItselfLeavesNoLetters(t *testing.T) {
+	m := newLetterMachine(t, FeatureLevelSafeDefaults)
+	m.mustApply(createTopic(3, "wide", MaxTrashedPartitions-1, nil))
+	m.mustApply(commit("large", 0, segment(4, 0, 10)))
+	m.trash(3)
+	m.trash(1)
+	require.Nil(t, m.letters())
+	require.Equal(t, 1, m.state.View().NumTrashedTopics())
+}
+
 func TestLetterTopicsAreOrdinaryBelowTheirLevel(t *testing.T) {
 	m := newLetterMachine(t, FeatureLevelSafeDefaults-1)
 	m.trash(1)

@@ -182,7 +182,7 @@ func (m *mutation) discardTopic(t *Topic, c *metav1.DeleteTopic) {
 		m.removeTopic(t, c.GetTimeMs())
 	} else if !t.Trashed() {
 		m.trashTopic(t, c)
-		m.evictTrash(MaxTrashedPartitions, c.GetTimeMs())
+		defer m.evictTrash(MaxTrashedPartitions, c.GetTimeMs()) // The letters must be in the trash by then.
 	}
 	if t.Mirror != nil {
 		m.forgetMirroredTopic(t)

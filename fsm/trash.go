@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"iter"
+	"sync"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/persistent"
@@ -27,7 +28,8 @@ type Deletion struct {
 	// FeatureLevelSafeDefaults, and after a recovery.
 	LastOfName bool
 
-	// segmentBytes is the size of the topic in the bucket at its deletion. It determines the order of evictions.
+	// segmentBytes is the size of the topic and its automatic letters in the bucket at its deletion. It determines the
+	// order of evictions.
 	segmentBytes int64
 	// letters is the UUID of the automatic dead-letter topic that was deleted with the topic, or empty.
 	letters string
@@ -130,10 +132,11 @@ func (m *mutation) trashTopic(known *Topic, c *metav1.DeleteTopic) {
 	t := *known
 	t.Mirror = nil // The mirror may be deleted in the meantime, so a promoted topic becomes an ordinary one.
 	t.Deletion = &Deletion{DeletedMs: c.GetTimeMs(), ExpiresMs: c.GetExpiresMs(), DeletedBy: c.GetDeletedBy()}
+	t.Deletion.segmentBytes, t.Deletion.LastOfName = m.SegmentBytes(known), m.featureLevel >= FeatureLevelSafeDefaults
 	if letters, ok := m.LetterTopic(known); ok {
 		t.Deletion.letters = string(letters.key())
+		t.Deletion.segmentBytes += m.SegmentBytes(letters)
 	}
-	t.Deletion.segmentBytes, t.Deletion.LastOfName = m.SegmentBytes(known), m.featureLevel >= FeatureLevelSafeDefaults
 	m.setTrashed(&t)
 }
 
@@ -153,14 +156,33 @@ func (m *mutation) noteSuccessor(name string) {
 	}
 }
 
-// evictTrash permanently deletes trashed topics until at most limit partitions remain in the trash.
+// evictTrash permanently deletes trashed topics until at most limit partitions remain in the trash. Automatic
+// letters leave it together with their topic, whose restore would otherwise succeed without its failed jobs.
 func (m *mutation) evictTrash(limit int, nowMs int64) {
+	owned := sync.OnceValue(m.ownedLetters)
 	for t := range m.Trash() {
 		if m.trash.partitions <= limit {
 			return
 		}
-		m.removeTopic(t, nowMs).Evicted = true
+		if _, stored := m.StoredTopic(t.UUID); !stored || IsLetterTopic(t.Name) && owned()[string(t.key())] {
+			continue
+		}
+		for ok := true; ok; t, ok = m.LetterTopic(t) {
+			m.removeTopic(t, nowMs).Evicted = true
+		}
 	}
+}
+
+// ownedLetters returns the UUIDs of the automatic dead-letter topics that were deleted with a topic which is still
+// stored. That topic may have left the index of the trash, because it is being restored.
+func (v *View) ownedLetters() map[string]bool {
+	owned := make(map[string]bool)
+	for t := range v.StoredTopics() {
+		if t.Trashed() && t.Deletion.letters != "" {
+			owned[t.Deletion.letters] = true
+		}
+	}
+	return owned
 }
 
 // EvictedSince returns the tombstones of the topics that were in the trash of an earlier view, and have been evicted

@@ -99,7 +99,11 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 	trashed, _ := m.StoredTopic(t.UUID)
 	m.trash.remove(trashed) // first, so that the successor cannot evict it
 	if successor, taken := m.Topic(t.Name); taken {
-		m.evictTrash(MaxTrashedPartitions-successor.NumPartitions(), c.GetReplace().GetTimeMs()) // so that it cannot evict itself
+		needed := successor.NumPartitions()
+		if letters, ok := m.LetterTopic(successor); ok {
+			needed += letters.NumPartitions()
+		}
+		m.evictTrash(MaxTrashedPartitions-needed, c.GetReplace().GetTimeMs()) // so that it cannot evict itself
 		if r := m.deleteTopic(c.GetReplace()); r != nil {
 			return r
 		}
