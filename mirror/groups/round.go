@@ -94,7 +94,7 @@ func (r *round) here(name string) *group.Mirrored {
 func (r *round) readSource(ctx context.Context, view *fsm.View, client *source.Client, m *fsm.Mirror) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	groups, err := listGroups(ctx, client, func(name string) bool { return view.MaySelectGroup(m, name) })
+	groups, err := listGroups(ctx, client, func(name string, share bool) bool { return maySelect(view, m, name, share) })
 	if err != nil {
 		return err
 	}

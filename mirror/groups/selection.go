@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -23,6 +24,16 @@ func selectsTopic(view *fsm.View, m *fsm.Mirror, name string) bool {
 		return t.Mirror.GetMirror() == m.Name
 	}
 	return !m.Finished && m.Topics.MatchTopic(name) && !slices.Contains(m.DeletedTopics, name)
+}
+
+// maySelect is like fsm.View.MaySelectGroup, but a redrive group follows its queue. Without that group, a redrive after
+// a failover would run the jobs of all covered letters again.
+func maySelect(view *fsm.View, m *fsm.Mirror, name string, share bool) bool {
+	queue := name
+	if share {
+		queue = strings.TrimSuffix(name, fsm.RedriveSuffix)
+	}
+	return (view.MaySelectGroup(m, name) || view.MaySelectGroup(m, queue)) && !m.Groups.Excludes(name) && !m.Groups.Excludes(queue)
 }
 
 // selectByTopic removes the groups that have no offset in a topic of the mirror. It keeps those whose offsets are
@@ -58,7 +69,10 @@ func Unselected(ctx context.Context, view *fsm.View, client *source.Client, m *f
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	groups, err := listGroups(ctx, client, func(name string) bool {
+	groups, err := listGroups(ctx, client, func(name string, share bool) bool {
+		if share && strings.HasSuffix(name, fsm.RedriveSuffix) { // The notice names its queue.
+			return false
+		}
 		other, copied := view.GroupMirror(name)
 		copied = copied && other.Name != m.Name && other.SourceClusterID == m.SourceClusterID && !other.Finished
 		return !copied && !m.Groups.Match(name) && !m.Groups.Excludes(name)

@@ -135,3 +135,25 @@ func TestUnselectedGroupsMakeTheirTopicsIncomplete(t *testing.T) {
 		require.Empty(t, f.unselected())
 	})
 }
+
+func TestRedriveGroupFollowsItsQueue(t *testing.T) {
+	for name, groups := range map[string][]string{"patterns": {"q", "excluded"}, "default": nil} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newShareFixture(t)
+				f.alter("m", func(s *metav1.MirrorSpec) { s.Groups, s.ExcludeGroups = groups, []string{"excluded"} })
+				for _, queue := range []string{"q", "excluded"} {
+					f.setGroup(queue, fakeGroup{groupType: typeShare, offsets: positions{"in": 5}})
+					f.setGroup(queue+".redrive", fakeGroup{groupType: typeShare, offsets: positions{"out": 3}})
+				}
+				f.rounds(2)
+				view := f.Meta.View()
+				letters, _ := view.PartitionID("out", 0)
+				start, _ := view.ShareStart("q.redrive", letters)
+				require.EqualValues(t, 3, start.Offset)
+				require.Equal(t, 2, view.NumShareGroups())
+				require.Empty(t, f.unselected())
+			})
+		})
+	}
+}

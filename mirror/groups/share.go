@@ -145,9 +145,12 @@ func isLocalQueue(view *fsm.View, name string) bool {
 	return len(topics) > 0
 }
 
-// otherOwner returns the mirror that copies a share group instead of m.
+// otherOwner returns the mirror that copies a share group instead of m. A redrive group goes with its queue.
 func otherOwner(view *fsm.View, m *fsm.Mirror, name string) (*fsm.Mirror, bool) {
-	owner, ok := view.GroupMirror(name)
+	owner, ok := view.GroupMirror(strings.TrimSuffix(name, fsm.RedriveSuffix))
+	if !ok {
+		owner, ok = view.GroupMirror(name)
+	}
 	return owner, ok && owner.Name != m.Name && !owner.Finished
 }
 

@@ -62,7 +62,7 @@ func (g *sourceGroup) sum(tm topicMap) (total int64) {
 }
 
 // listGroups returns the selected groups without their offsets.
-func listGroups(ctx context.Context, client *source.Client, selects func(name string) bool) (map[string]*sourceGroup, error) {
+func listGroups(ctx context.Context, client *source.Client, selects func(name string, share bool) bool) (map[string]*sourceGroup, error) {
 	res, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, client)
 	if err == nil {
 		err = source.CodeError(res.ErrorCode, "list the consumer groups")
@@ -73,10 +73,10 @@ func listGroups(ctx context.Context, client *source.Client, selects func(name st
 	groups := make(map[string]*sourceGroup)
 	var classic, consumer, share []string
 	for _, listed := range res.Groups {
-		if !selects(listed.Group) {
+		g := &sourceGroup{groupType: strings.ToLower(listed.GroupType)}
+		if !selects(listed.Group, g.groupType == typeShare) {
 			continue
 		}
-		g := &sourceGroup{groupType: strings.ToLower(listed.GroupType)}
 		groups[listed.Group] = g
 		switch {
 		case strings.EqualFold(listed.GroupState, stateEmpty), strings.EqualFold(listed.GroupState, stateDead):
@@ -152,7 +152,7 @@ func countMembers(ctx context.Context, client *source.Client, name string) (int,
 		return n, nil
 	}
 	// Only the list covers every type of group, such as those of Kafka Streams (KIP-1071).
-	listed, err := listGroups(ctx, client, func(other string) bool { return other == name })
+	listed, err := listGroups(ctx, client, func(other string, _ bool) bool { return other == name })
 	if g := listed[name]; g != nil {
 		return g.members, nil
 	}
