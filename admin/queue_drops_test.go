@@ -90,6 +90,19 @@ func TestDefaultQueueReportsItsAutomaticLettersAndTheirDeletion(t *testing.T) {
 	})
 }
 
+func TestTrimRecordsItsTimeForTheLetters(t *testing.T) {
+	withQueues(t, func(t *testing.T, f *queueFixture) {
+		f.Meta.CreateTopic(t, "__dead.jobs", 1, nil)
+		req := &streamhousev1.TrimTopicRequest{Name: "jobs", BeforeOffsets: map[int32]int64{1: 3}, BeforeMs: -1}
+		require.ErrorContains(t, errorOf(f.TrimTopic(t.Context(), req)), "before_ms")
+		req.BeforeMs = 7
+		require.NoError(t, errorOf(f.TrimTopic(t.Context(), req)))
+		letters, _ := f.Meta.View().Topic("__dead.jobs")
+		require.Empty(t, letters.Erasure.GetTrimmed())
+		require.EqualValues(t, 7, letters.Erasure.GetTrimmedByTime()[1].GetBeforeMs())
+	})
+}
+
 func TestFirstOffsetsOfAShareGroupSkipNothing(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) {
 		require.NoError(t, f.AlterShareOffsets(t.Context(), "q", []ShareTopic{{Name: "jobs", Partitions: []ShareOffset{{Offset: 2}}}}))

@@ -44,6 +44,8 @@ type trim struct {
 	ref locate.PartitionRef
 	// before is at most end, which is the high watermark.
 	before, end int64
+	// beforeMs is the time for which the client has looked up the offset, or 0.
+	beforeMs int64
 }
 
 func (a *Topics) planTrim(ctx context.Context, ref locate.PartitionRef, before int64) (trim, error) {
@@ -64,7 +66,7 @@ func (a *Topics) planTrim(ctx context.Context, ref locate.PartitionRef, before i
 	if before < 0 || before > end {
 		return trim{}, fetch.OutOfRange(before, ref.Partition.LogStart, end)
 	}
-	return trim{ref, before, end}, nil
+	return trim{ref: ref, before: before, end: end}, nil
 }
 
 func (a *Topics) applyTrim(ctx context.Context, t trim, uploadTimeout time.Duration) (logStart int64, err error) {
@@ -95,7 +97,7 @@ func (a *Topics) applyTrim(ctx context.Context, t trim, uploadTimeout time.Durat
 	// Propose the change even if it seems unnecessary: this node's view may still show a previous topic of the same
 	// name.
 	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.TrimPartition{
-		PartitionId: p.ID, LogStartOffset: before, TimeMs: clustertime.Latest().UnixMilli(), Requested: true,
+		PartitionId: p.ID, LogStartOffset: before, TimeMs: clustertime.Latest().UnixMilli(), Requested: true, BeforeMs: t.beforeMs,
 	}))
 	err = a.auditTrim(ctx, err, t.ref, p.LogStart, before)
 	if err != nil {

@@ -105,6 +105,9 @@ func (a *Topics) planTrims(ctx context.Context, r *streamhousev1.TrimTopicReques
 	if len(before) == 0 {
 		return nil, reason.Invalid("before_offsets", "must have at least one partition")
 	}
+	if r.GetBeforeMs() < 0 {
+		return nil, reason.Invalid("before_ms", "got %d; must not be negative", r.GetBeforeMs())
+	}
 	numbers := slices.Sorted(maps.Keys(before))
 	view, trims := a.meta.View(), make([]trim, len(numbers))
 	for i, number := range numbers {
@@ -127,6 +130,7 @@ func (a *Topics) planTrims(ctx context.Context, r *streamhousev1.TrimTopicReques
 	for i, number := range numbers {
 		eg.Go(func() (err error) {
 			trims[i], err = a.planTrim(ctx, trims[i].ref, before[number])
+			trims[i].beforeMs = r.GetBeforeMs()
 			return err
 		})
 	}

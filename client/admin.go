@@ -206,7 +206,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 }
 
 // TrimTopic deletes the records below the given offsets, and returns the offsets at which those partitions now start.
-// Both maps are keyed by partition number. Use [Admin.ListOffsets] to find the offsets for a time.
+// Both maps are keyed by partition number. For a time, use [Admin.ListOffsets] and [Admin.TrimTopicByTime].
 //
 // id is the [Topic.ID] from before you looked up the offsets. It protects a topic that has been recreated since, for
 // which TrimTopic returns [ErrTopicNotFound]. With [uuid.Nil], the call applies to whichever topic has the name.
@@ -216,7 +216,18 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 // deleted, and the call can be repeated.
 // It returns [ErrFeatureLevelTooLow] if the node, or a leader that must upload a batch first, runs an older version.
 func (a *Admin) TrimTopic(ctx context.Context, name string, id uuid.UUID, before map[int32]int64) (map[int32]int64, error) {
-	req := &streamhousev1.TrimTopicRequest{Name: name, BeforeOffsets: before}
+	return a.trim(ctx, id, &streamhousev1.TrimTopicRequest{Name: name, BeforeOffsets: before})
+}
+
+// TrimTopicByTime is like [Admin.TrimTopic], for offsets that you have looked up for the time t. A trim also erases the
+// automatic dead letters of all records below its offsets, but this one keeps those of records from t on.
+func (a *Admin) TrimTopicByTime(
+	ctx context.Context, name string, id uuid.UUID, before map[int32]int64, t time.Time,
+) (map[int32]int64, error) {
+	return a.trim(ctx, id, &streamhousev1.TrimTopicRequest{Name: name, BeforeOffsets: before, BeforeMs: max(t.UnixMilli(), 1)})
+}
+
+func (a *Admin) trim(ctx context.Context, id uuid.UUID, req *streamhousev1.TrimTopicRequest) (map[int32]int64, error) {
 	if id != uuid.Nil {
 		req.Uuid = id[:]
 	}

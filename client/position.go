@@ -66,6 +66,14 @@ func (p Position) Offset() (int64, bool) {
 	return p.value, true
 }
 
+// Time returns the time of a position created by [AtTime]. For any other position it returns false.
+func (p Position) Time() (time.Time, bool) {
+	if p.kind != positionTime {
+		return time.Time{}, false
+	}
+	return time.UnixMilli(p.value), true
+}
+
 // String returns the position in a form that [ParsePosition] accepts.
 func (p Position) String() string {
 	switch p.kind {

@@ -97,16 +97,27 @@ func (m *mutation) noteLoweredLimits(before, after *Topic, nowMs int64) {
 }
 
 // noteTrim records a client's request to delete the records below an offset. Retention may already have deleted them,
-// but not their letters.
-func (m *mutation) noteTrim(p *Partition, offset int64) {
-	m.editErasure(m.TopicOf(p), func(e *metav1.LetterErasure) { e.Trimmed[p.Number] = max(e.GetTrimmed()[p.Number], offset) })
+// but not their letters. Timestamps need not rise with the offsets, so a request for a time covers only the older
+// records.
+func (m *mutation) noteTrim(p *Partition, offset, beforeMs int64) {
+	m.editErasure(m.TopicOf(p), func(e *metav1.LetterErasure) {
+		if beforeMs == 0 {
+			e.Trimmed[p.Number] = max(e.GetTrimmed()[p.Number], offset)
+			return
+		}
+		known := e.GetTrimmedByTime()[p.Number]
+		e.TrimmedByTime[p.Number] = &metav1.TimedTrim{Offset: max(known.GetOffset(), offset), BeforeMs: max(known.GetBeforeMs(), beforeMs)}
+	})
 }
 
 // editErasure does nothing for a topic without letters. A later letter cannot have a copy of a record that is gone.
 func (m *mutation) editErasure(t *Topic, edit func(*metav1.LetterErasure)) {
 	if known, ok := m.LetterTopic(t); ok {
 		letters := *known
-		letters.Erasure = &metav1.LetterErasure{Trimmed: make(map[int32]int64), LoweredMs: known.Erasure.GetLoweredMs()}
+		letters.Erasure = &metav1.LetterErasure{
+			Trimmed: make(map[int32]int64), TrimmedByTime: make(map[int32]*metav1.TimedTrim), LoweredMs: known.Erasure.GetLoweredMs(),
+		}
+		maps.Copy(letters.Erasure.GetTrimmedByTime(), known.Erasure.GetTrimmedByTime())
 		maps.Copy(letters.Erasure.GetTrimmed(), known.Erasure.GetTrimmed())
 		edit(letters.Erasure)
 		m.setTopic(&letters)

@@ -41,7 +41,11 @@ func TestLettersFollowTheLimitsOfTheirTopic(t *testing.T) {
 	alter(ConfigRetentionMs, "1000")
 	m.mustApply(trim(2, 9))
 	m.mustApply(NewCommand(&metav1.TrimPartition{PartitionId: 2, LogStartOffset: 4, Requested: true}))
+	m.mustApply(NewCommand(&metav1.TrimPartition{PartitionId: 2, LogStartOffset: 8, Requested: true, BeforeMs: 30}))
+	m.mustApply(NewCommand(&metav1.TrimPartition{PartitionId: 2, LogStartOffset: 9, Requested: true, BeforeMs: 20}))
 	m.reload(t)
+	byTime := m.letters().Erasure.GetTrimmedByTime()[1]
+	require.Equal(t, []int64{9, 30}, []int64{byTime.GetOffset(), byTime.GetBeforeMs()})
 	require.EqualValues(t, 7, m.letters().Erasure.GetLoweredMs())
 	require.Equal(t, map[int32]int64{1: 4}, m.letters().Erasure.GetTrimmed())
 

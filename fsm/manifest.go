@@ -139,7 +139,7 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 		return invalid("log_start_offset", "got %d; must not be negative", start)
 	}
 	if c.GetRequested() && !m.Protected(m.TopicOf(known)) {
-		m.noteTrim(known, start)
+		m.noteTrim(known, start, c.GetBeforeMs())
 	}
 	if start <= known.LogStart {
 		return nil

@@ -164,6 +164,21 @@ func TestTrimErasesOnlyTheLettersOfItsRecords(t *testing.T) {
 	})
 }
 
+func TestTrimByTimeKeepsTheLettersOfLaterRecords(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		f.Meta.CreateQueue(t, "q", retaining, "jobs")
+		job := func(value string, ms int64) record.Record {
+			return record.Record{Value: []byte(value), TimestampMs: ms}
+		}
+		f.storeRecords(f.ids[0], job("expired", 10), job("recent", 30), job("backfilled", 10), job("kept", 20), job("behind", 10))
+		f.rejectAll()
+		f.deleteJobs(f.ids[0], 2, false)
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: f.ids[0], LogStartOffset: 3, Requested: true, BeforeMs: 20}))
+		f.runKeeper()
+		require.Equal(t, []string{"recent", "kept", "behind"}, f.readableLetters("jobs"))
+	})
+}
+
 func TestRedriveDoesNotBringBackAnErasedJob(t *testing.T) {
 	remotely(t, func(t *testing.T, f *fixture) {
 		f.failInTurn(retaining)

@@ -47,7 +47,9 @@ const (
 
 // wasErased reports whether a request covers a letter whose original is gone. e may be nil.
 func wasErased(e *metav1.LetterErasure, l *deadletter.Letter) bool {
-	return e != nil && (l.Offset < e.GetTrimmed()[l.Partition] || l.WrittenMs <= e.GetLoweredMs())
+	byTime := e.GetTrimmedByTime()[l.Partition]
+	return e != nil && (l.Offset < e.GetTrimmed()[l.Partition] || l.WrittenMs <= e.GetLoweredMs()) ||
+		l.Offset < byTime.GetOffset() && l.Copy.GetTimestampMs() < byTime.GetBeforeMs()
 }
 
 // eraser makes one pass over an automatic dead-letter topic.

@@ -36,6 +36,8 @@ type trimJSON struct {
 	protected bool
 	// letters has the offsets below which automatic dead letters are erased, in the partitions that lose no records.
 	letters map[int32]int64
+	// at is the position that the user has named.
+	at client.Position
 }
 
 // partitionTrimJSON moves the log start offset of a partition from From to To.
@@ -149,7 +151,7 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 	if err != nil {
 		return nil, err
 	}
-	plan := &trimJSON{Topic: topic, topicID: t.ID, protected: t.Config[fsm.ConfigDeletionProtection] == "true"}
+	plan := &trimJSON{Topic: topic, topicID: t.ID, at: at, protected: t.Config[fsm.ConfigDeletionProtection] == "true"}
 	for _, number := range slices.Sorted(maps.Keys(starts)) {
 		from, to := starts[number], max(targets[number], starts[number])
 		// An offset beyond the end is more likely a mistyped time than a wish to delete everything.
@@ -172,8 +174,8 @@ func (a *app) planTrim(ctx context.Context, admin *client.Admin, topic string, a
 	return plan, nil
 }
 
-// planLetterErasure extends a trim to the letters whose originals retention has already deleted. A time or a number of
-// records does not say which of those the user means.
+// planLetterErasure extends a trim to the letters whose originals retention has already deleted. A number of records
+// does not say which of those the user means.
 func (a *app) planLetterErasure(ctx context.Context, admin *client.Admin, plan *trimJSON, at client.Position) {
 	name := fsm.LetterTopicName(plan.Topic)
 	if _, err := admin.DescribeTopic(ctx, name); err != nil {
@@ -181,10 +183,11 @@ func (a *app) planLetterErasure(ctx context.Context, admin *client.Admin, plan *
 	}
 	a.logf("the trim also erases the dead letters in %s whose originals were before the position", name)
 	plan.letters = make(map[int32]int64)
+	_, isTime := at.Time()
 	for _, part := range plan.Partitions {
 		if offset, isOffset := at.Offset(); isOffset && part.Records == 0 {
 			plan.letters[part.Partition] = offset
-		} else if at == client.LogEnd && part.Records == 0 {
+		} else if (isTime || at == client.LogEnd) && part.Records == 0 {
 			plan.letters[part.Partition] = part.To
 		}
 	}
@@ -199,7 +202,12 @@ func (p *trimJSON) execute(ctx context.Context, admin *client.Admin) error {
 		}
 	}
 	if len(before) > 0 {
-		_, err := admin.TrimTopic(ctx, p.Topic, p.topicID, before)
+		var err error
+		if t, isTime := p.at.Time(); isTime {
+			_, err = admin.TrimTopicByTime(ctx, p.Topic, p.topicID, before, t)
+		} else {
+			_, err = admin.TrimTopic(ctx, p.Topic, p.topicID, before)
+		}
 		if isRejection(err) {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -35,10 +36,11 @@ func TestTrimReachesLettersWhoseOriginalsHaveExpired(t *testing.T) {
 	s.ok("", "queue", "create", "q", "--topic", "t")
 	s.ok("", "queue", "receive", "q", "-n", "1", "--reject")
 	s.cluster.Trim("t", 0, 1)
-	s.ok("", "topic", "trim", "t", "--before", "2020-01-01", "--execute")
-	require.NotContains(t, s.cluster.Calls(), "TrimTopic")
-	require.Contains(t, s.run("", "topic", "trim", "t", "--before", "end", "--execute").stderr, "erases the dead letters in __dead.t")
-	require.Contains(t, s.cluster.Calls(), "TrimTopic")
+	for position, trims := range map[string]bool{"-1": false, "2020-01-01": true, "end": true} {
+		earlier := len(s.cluster.Calls())
+		require.Contains(t, s.run("", "topic", "trim", "t", "--before", position, "--execute").stderr, "erases the dead letters in __dead.t")
+		require.Equal(t, trims, slices.Contains(s.cluster.Calls()[earlier:], "TrimTopic"), position)
+	}
 }
 
 func TestTrimPreviewsUnlessExecuted(t *testing.T) {

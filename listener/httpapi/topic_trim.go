@@ -13,6 +13,7 @@ import (
 type TopicTrim struct {
 	UUID       string           `json:"uuid,omitzero" format:"uuid" doc:"The uuid of the topic in which the offsets were found. If the topic has been recreated since, the request fails with TOPIC_NOT_FOUND. Without it, the request applies to whichever topic has the name."`
 	Partitions []PartitionStart `json:"partitions" minItems:"1" maxItems:"100000" doc:"The partitions, each at most once."`
+	BeforeMs   int64            `json:"before_ms,omitzero" minimum:"0" doc:"The time for which the offsets were looked up, in milliseconds since the Unix epoch. The trim then keeps the automatic dead letters of later records."`
 }
 
 // PartitionStart is the start of a partition after a trim.
@@ -34,7 +35,7 @@ func (s *Server) trimTopic(ctx context.Context, in *trimTopicInput) (*TopicTrim,
 		}
 		before[p.Partition] = int64(p.LogStartOffset)
 	}
-	req := &streamhousev1.TrimTopicRequest{Name: in.Topic, BeforeOffsets: before}
+	req := &streamhousev1.TrimTopicRequest{Name: in.Topic, BeforeOffsets: before, BeforeMs: in.Body.BeforeMs}
 	if in.Body.UUID != "" {
 		id, err := uuid.Parse(in.Body.UUID)
 		if err != nil {
@@ -46,7 +47,7 @@ func (s *Server) trimTopic(ctx context.Context, in *trimTopicInput) (*TopicTrim,
 	if err != nil {
 		return nil, err
 	}
-	out := &TopicTrim{UUID: in.Body.UUID}
+	out := &TopicTrim{UUID: in.Body.UUID, BeforeMs: in.Body.BeforeMs}
 	for _, p := range in.Body.Partitions {
 		out.Partitions = append(out.Partitions, PartitionStart{p.Partition, Offset(res.GetLogStartOffsets()[p.Partition])})
 	}

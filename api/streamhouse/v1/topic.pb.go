@@ -1143,7 +1143,10 @@ type TrimTopicRequest struct {
 	BeforeOffsets map[int32]int64 `protobuf:"bytes,2,rep,name=before_offsets,json=beforeOffsets,proto3" json:"before_offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The 16-byte UUID of the topic in which the caller has found the offsets. If the topic has been recreated since, the
 	// request fails with TOPIC_NOT_FOUND. Without a UUID, it applies to whichever topic has the name.
-	Uuid          []byte `protobuf:"bytes,3,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Uuid []byte `protobuf:"bytes,3,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// The time for which the caller has looked up the offsets, in milliseconds since the Unix epoch, or 0. A trim also erases
+	// the automatic dead letters of the records below its offsets. With a time, it keeps those of later records.
+	BeforeMs      int64 `protobuf:"varint,4,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1197,6 +1200,13 @@ func (x *TrimTopicRequest) GetUuid() []byte {
 		return x.Uuid
 	}
 	return nil
+}
+
+func (x *TrimTopicRequest) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
 }
 
 // TrimTopicResponse says where the partitions start now.
@@ -1359,11 +1369,12 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x13DeleteTopicResponse\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\"\xd8\x01\n" +
+	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\"\xf5\x01\n" +
 	"\x10TrimTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12Z\n" +
 	"\x0ebefore_offsets\x18\x02 \x03(\v23.streamhouse.v1.TrimTopicRequest.BeforeOffsetsEntryR\rbeforeOffsets\x12\x12\n" +
-	"\x04uuid\x18\x03 \x01(\fR\x04uuid\x1a@\n" +
+	"\x04uuid\x18\x03 \x01(\fR\x04uuid\x12\x1b\n" +
+	"\tbefore_ms\x18\x04 \x01(\x03R\bbeforeMs\x1a@\n" +
 	"\x12BeforeOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xbb\x01\n" +

@@ -2345,7 +2345,9 @@ type TrimPartition struct {
 	// copied. It is also rejected if records were copied, and it would pass their end or the mirror keeps them.
 	Mirrored bool `protobuf:"varint,4,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
 	// True if a client has requested the trim. The command is then rejected if the topic is protected.
-	Requested     bool `protobuf:"varint,5,opt,name=requested,proto3" json:"requested,omitempty"`
+	Requested bool `protobuf:"varint,5,opt,name=requested,proto3" json:"requested,omitempty"`
+	// The time for which the client has looked up the offset, or 0. It is ignored below feature level 20.
+	BeforeMs      int64 `protobuf:"varint,6,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2413,6 +2415,13 @@ func (x *TrimPartition) GetRequested() bool {
 		return x.Requested
 	}
 	return false
+}
+
+func (x *TrimPartition) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
 }
 
 // DropObjects marks objects for deletion, after which their names cannot be added to the manifest. It skips objects
@@ -3130,13 +3139,14 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x10ExpireTombstones\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\xaf\x01\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\xcc\x01\n" +
 	"\rTrimPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12(\n" +
 	"\x10log_start_offset\x18\x02 \x01(\x03R\x0elogStartOffset\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
 	"\bmirrored\x18\x04 \x01(\bR\bmirrored\x12\x1c\n" +
-	"\trequested\x18\x05 \x01(\bR\trequested\"\x8c\x01\n" +
+	"\trequested\x18\x05 \x01(\bR\trequested\x12\x1b\n" +
+	"\tbefore_ms\x18\x06 \x01(\x03R\bbeforeMs\"\x8c\x01\n" +
 	"\vDropObjects\x12\x18\n" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12J\n" +

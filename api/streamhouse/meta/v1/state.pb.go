@@ -1480,7 +1480,9 @@ type LetterErasure struct {
 	// The highest offset to which a client has trimmed each partition, by its number.
 	Trimmed map[int32]int64 `protobuf:"bytes,1,rep,name=trimmed,proto3" json:"trimmed,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// When retention.ms or retention.bytes was last lowered, or 0.
-	LoweredMs     int64 `protobuf:"varint,2,opt,name=lowered_ms,json=loweredMs,proto3" json:"lowered_ms,omitempty"`
+	LoweredMs int64 `protobuf:"varint,2,opt,name=lowered_ms,json=loweredMs,proto3" json:"lowered_ms,omitempty"`
+	// The trims for which a client has named a time, by partition number. They are not part of trimmed.
+	TrimmedByTime map[int32]*TimedTrim `protobuf:"bytes,3,rep,name=trimmed_by_time,json=trimmedByTime,proto3" json:"trimmed_by_time,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1529,6 +1531,66 @@ func (x *LetterErasure) GetLoweredMs() int64 {
 	return 0
 }
 
+func (x *LetterErasure) GetTrimmedByTime() map[int32]*TimedTrim {
+	if x != nil {
+		return x.TrimmedByTime
+	}
+	return nil
+}
+
+// TimedTrim covers the records that are below an offset, and have a timestamp before a time.
+type TimedTrim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        int64                  `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	BeforeMs      int64                  `protobuf:"varint,2,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimedTrim) Reset() {
+	*x = TimedTrim{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimedTrim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimedTrim) ProtoMessage() {}
+
+func (x *TimedTrim) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimedTrim.ProtoReflect.Descriptor instead.
+func (*TimedTrim) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *TimedTrim) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *TimedTrim) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
 // TopicDeletion describes a topic in the trash.
 type TopicDeletion struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1547,7 +1609,7 @@ type TopicDeletion struct {
 
 func (x *TopicDeletion) Reset() {
 	*x = TopicDeletion{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1621,7 @@ func (x *TopicDeletion) String() string {
 func (*TopicDeletion) ProtoMessage() {}
 
 func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1634,7 @@ func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicDeletion.ProtoReflect.Descriptor instead.
 func (*TopicDeletion) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TopicDeletion) GetDeletedMs() int64 {
@@ -1652,7 +1714,7 @@ type PartitionItem struct {
 
 func (x *PartitionItem) Reset() {
 	*x = PartitionItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1726,7 @@ func (x *PartitionItem) String() string {
 func (*PartitionItem) ProtoMessage() {}
 
 func (x *PartitionItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1739,7 @@ func (x *PartitionItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionItem.ProtoReflect.Descriptor instead.
 func (*PartitionItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PartitionItem) GetPartitionId() uint64 {
@@ -1820,7 +1882,7 @@ type SegmentRef struct {
 
 func (x *SegmentRef) Reset() {
 	*x = SegmentRef{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1894,7 @@ func (x *SegmentRef) String() string {
 func (*SegmentRef) ProtoMessage() {}
 
 func (x *SegmentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1907,7 @@ func (x *SegmentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentRef.ProtoReflect.Descriptor instead.
 func (*SegmentRef) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SegmentRef) GetObject() string {
@@ -1887,7 +1949,7 @@ type PageSummary struct {
 
 func (x *PageSummary) Reset() {
 	*x = PageSummary{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +1961,7 @@ func (x *PageSummary) String() string {
 func (*PageSummary) ProtoMessage() {}
 
 func (x *PageSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +1974,7 @@ func (x *PageSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageSummary.ProtoReflect.Descriptor instead.
 func (*PageSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PageSummary) GetSegments() int64 {
@@ -1970,7 +2032,7 @@ type ReleasedPageItem struct {
 
 func (x *ReleasedPageItem) Reset() {
 	*x = ReleasedPageItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2044,7 @@ func (x *ReleasedPageItem) String() string {
 func (*ReleasedPageItem) ProtoMessage() {}
 
 func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2057,7 @@ func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedPageItem.ProtoReflect.Descriptor instead.
 func (*ReleasedPageItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReleasedPageItem) GetReference() *SegmentRef {
@@ -2036,7 +2098,7 @@ type DeletedTopicItem struct {
 
 func (x *DeletedTopicItem) Reset() {
 	*x = DeletedTopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2110,7 @@ func (x *DeletedTopicItem) String() string {
 func (*DeletedTopicItem) ProtoMessage() {}
 
 func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2123,7 @@ func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicItem.ProtoReflect.Descriptor instead.
 func (*DeletedTopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeletedTopicItem) GetUuid() []byte {
@@ -2117,7 +2179,7 @@ type GroupConfigItem struct {
 
 func (x *GroupConfigItem) Reset() {
 	*x = GroupConfigItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2191,7 @@ func (x *GroupConfigItem) String() string {
 func (*GroupConfigItem) ProtoMessage() {}
 
 func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2204,7 @@ func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConfigItem.ProtoReflect.Descriptor instead.
 func (*GroupConfigItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupConfigItem) GetGroup() string {
@@ -2178,7 +2240,7 @@ type PlacementItem struct {
 
 func (x *PlacementItem) Reset() {
 	*x = PlacementItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2252,7 @@ func (x *PlacementItem) String() string {
 func (*PlacementItem) ProtoMessage() {}
 
 func (x *PlacementItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2265,7 @@ func (x *PlacementItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementItem.ProtoReflect.Descriptor instead.
 func (*PlacementItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PlacementItem) GetTopic() string {
@@ -2255,7 +2317,7 @@ type DroppedObjectItem struct {
 
 func (x *DroppedObjectItem) Reset() {
 	*x = DroppedObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2267,7 +2329,7 @@ func (x *DroppedObjectItem) String() string {
 func (*DroppedObjectItem) ProtoMessage() {}
 
 func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2280,7 +2342,7 @@ func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedObjectItem.ProtoReflect.Descriptor instead.
 func (*DroppedObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DroppedObjectItem) GetObject() string {
@@ -2327,7 +2389,7 @@ type ObjectItem struct {
 
 func (x *ObjectItem) Reset() {
 	*x = ObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2401,7 @@ func (x *ObjectItem) String() string {
 func (*ObjectItem) ProtoMessage() {}
 
 func (x *ObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2414,7 @@ func (x *ObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectItem.ProtoReflect.Descriptor instead.
 func (*ObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ObjectItem) GetObject() string {
@@ -2422,7 +2484,7 @@ type ObjectFooter struct {
 
 func (x *ObjectFooter) Reset() {
 	*x = ObjectFooter{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2496,7 @@ func (x *ObjectFooter) String() string {
 func (*ObjectFooter) ProtoMessage() {}
 
 func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2509,7 @@ func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFooter.ProtoReflect.Descriptor instead.
 func (*ObjectFooter) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ObjectFooter) GetVersion() uint32 {
@@ -2524,7 +2586,7 @@ type FooterSegment struct {
 
 func (x *FooterSegment) Reset() {
 	*x = FooterSegment{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2536,7 +2598,7 @@ func (x *FooterSegment) String() string {
 func (*FooterSegment) ProtoMessage() {}
 
 func (x *FooterSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2549,7 +2611,7 @@ func (x *FooterSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FooterSegment.ProtoReflect.Descriptor instead.
 func (*FooterSegment) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FooterSegment) GetEntry() *SegmentEntry {
@@ -2759,14 +2821,21 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x16recovered_retention_ms\x18\x14 \x01(\x03R\x14recoveredRetentionMs\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf6\x02\n" +
 	"\rLetterErasure\x12I\n" +
 	"\atrimmed\x18\x01 \x03(\v2/.streamhouse.meta.v1.LetterErasure.TrimmedEntryR\atrimmed\x12\x1d\n" +
 	"\n" +
-	"lowered_ms\x18\x02 \x01(\x03R\tloweredMs\x1a:\n" +
+	"lowered_ms\x18\x02 \x01(\x03R\tloweredMs\x12]\n" +
+	"\x0ftrimmed_by_time\x18\x03 \x03(\v25.streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntryR\rtrimmedByTime\x1a:\n" +
 	"\fTrimmedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd6\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a`\n" +
+	"\x12TrimmedByTimeEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x124\n" +
+	"\x05value\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.TimedTrimR\x05value:\x028\x01\"@\n" +
+	"\tTimedTrim\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1b\n" +
+	"\tbefore_ms\x18\x02 \x01(\x03R\bbeforeMs\"\xd6\x01\n" +
 	"\rTopicDeletion\x12\x1d\n" +
 	"\n" +
 	"deleted_ms\x18\x01 \x01(\x03R\tdeletedMs\x12\x1d\n" +
@@ -2901,7 +2970,7 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
 	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
@@ -2915,72 +2984,76 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*ShardItem)(nil),           // 9: streamhouse.meta.v1.ShardItem
 	(*TopicItem)(nil),           // 10: streamhouse.meta.v1.TopicItem
 	(*LetterErasure)(nil),       // 11: streamhouse.meta.v1.LetterErasure
-	(*TopicDeletion)(nil),       // 12: streamhouse.meta.v1.TopicDeletion
-	(*PartitionItem)(nil),       // 13: streamhouse.meta.v1.PartitionItem
-	(*SegmentRef)(nil),          // 14: streamhouse.meta.v1.SegmentRef
-	(*PageSummary)(nil),         // 15: streamhouse.meta.v1.PageSummary
-	(*ReleasedPageItem)(nil),    // 16: streamhouse.meta.v1.ReleasedPageItem
-	(*DeletedTopicItem)(nil),    // 17: streamhouse.meta.v1.DeletedTopicItem
-	(*GroupConfigItem)(nil),     // 18: streamhouse.meta.v1.GroupConfigItem
-	(*PlacementItem)(nil),       // 19: streamhouse.meta.v1.PlacementItem
-	(*DroppedObjectItem)(nil),   // 20: streamhouse.meta.v1.DroppedObjectItem
-	(*ObjectItem)(nil),          // 21: streamhouse.meta.v1.ObjectItem
-	(*ObjectFooter)(nil),        // 22: streamhouse.meta.v1.ObjectFooter
-	(*FooterSegment)(nil),       // 23: streamhouse.meta.v1.FooterSegment
-	nil,                         // 24: streamhouse.meta.v1.NodeItem.ListenersEntry
-	nil,                         // 25: streamhouse.meta.v1.TopicItem.ConfigEntry
-	nil,                         // 26: streamhouse.meta.v1.LetterErasure.TrimmedEntry
-	nil,                         // 27: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*SetScaling)(nil),          // 28: streamhouse.meta.v1.SetScaling
-	(*ChangeAccess)(nil),        // 29: streamhouse.meta.v1.ChangeAccess
-	(*SchemaItem)(nil),          // 30: streamhouse.meta.v1.SchemaItem
-	(*LayoutItem)(nil),          // 31: streamhouse.meta.v1.LayoutItem
-	(*MoveItem)(nil),            // 32: streamhouse.meta.v1.MoveItem
-	(*MirrorItem)(nil),          // 33: streamhouse.meta.v1.MirrorItem
-	(*ShareGroupItem)(nil),      // 34: streamhouse.meta.v1.ShareGroupItem
-	(*TopicMirror)(nil),         // 35: streamhouse.meta.v1.TopicMirror
+	(*TimedTrim)(nil),           // 12: streamhouse.meta.v1.TimedTrim
+	(*TopicDeletion)(nil),       // 13: streamhouse.meta.v1.TopicDeletion
+	(*PartitionItem)(nil),       // 14: streamhouse.meta.v1.PartitionItem
+	(*SegmentRef)(nil),          // 15: streamhouse.meta.v1.SegmentRef
+	(*PageSummary)(nil),         // 16: streamhouse.meta.v1.PageSummary
+	(*ReleasedPageItem)(nil),    // 17: streamhouse.meta.v1.ReleasedPageItem
+	(*DeletedTopicItem)(nil),    // 18: streamhouse.meta.v1.DeletedTopicItem
+	(*GroupConfigItem)(nil),     // 19: streamhouse.meta.v1.GroupConfigItem
+	(*PlacementItem)(nil),       // 20: streamhouse.meta.v1.PlacementItem
+	(*DroppedObjectItem)(nil),   // 21: streamhouse.meta.v1.DroppedObjectItem
+	(*ObjectItem)(nil),          // 22: streamhouse.meta.v1.ObjectItem
+	(*ObjectFooter)(nil),        // 23: streamhouse.meta.v1.ObjectFooter
+	(*FooterSegment)(nil),       // 24: streamhouse.meta.v1.FooterSegment
+	nil,                         // 25: streamhouse.meta.v1.NodeItem.ListenersEntry
+	nil,                         // 26: streamhouse.meta.v1.TopicItem.ConfigEntry
+	nil,                         // 27: streamhouse.meta.v1.LetterErasure.TrimmedEntry
+	nil,                         // 28: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
+	nil,                         // 29: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*SetScaling)(nil),          // 30: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 31: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 32: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 33: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 34: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 35: streamhouse.meta.v1.MirrorItem
+	(*ShareGroupItem)(nil),      // 36: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 37: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	28, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	30, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
 	6,  // 3: streamhouse.meta.v1.SnapshotHeader.generations:type_name -> streamhouse.meta.v1.Generations
 	8,  // 4: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
 	9,  // 5: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
 	10, // 6: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
-	13, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	17, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	20, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	21, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	29, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	19, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	30, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
-	31, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
-	32, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
-	18, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	33, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	34, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
-	16, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
+	14, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
+	18, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	21, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	22, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	31, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	20, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	32, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	33, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	34, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	19, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	35, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	36, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	17, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
 	0,  // 20: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	24, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	25, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
 	2,  // 22: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	25, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	35, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
-	12, // 25: streamhouse.meta.v1.TopicItem.deletion:type_name -> streamhouse.meta.v1.TopicDeletion
+	26, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	37, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	13, // 25: streamhouse.meta.v1.TopicItem.deletion:type_name -> streamhouse.meta.v1.TopicDeletion
 	11, // 26: streamhouse.meta.v1.TopicItem.erasure:type_name -> streamhouse.meta.v1.LetterErasure
-	26, // 27: streamhouse.meta.v1.LetterErasure.trimmed:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedEntry
-	14, // 28: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 29: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	15, // 30: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
-	14, // 31: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
-	27, // 32: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	23, // 33: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 34: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	27, // 27: streamhouse.meta.v1.LetterErasure.trimmed:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedEntry
+	28, // 28: streamhouse.meta.v1.LetterErasure.trimmed_by_time:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
+	15, // 29: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 30: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	16, // 31: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
+	15, // 32: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
+	29, // 33: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	24, // 34: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 35: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	12, // 36: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry.value:type_name -> streamhouse.meta.v1.TimedTrim
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -3012,14 +3085,14 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_ShareGroup)(nil),
 		(*SnapshotItem_ReleasedPage)(nil),
 	}
-	file_streamhouse_meta_v1_state_proto_msgTypes[20].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
