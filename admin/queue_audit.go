@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/shard/share"
 )
 
@@ -28,7 +29,7 @@ func (a *Queues) discardedStarts(ctx context.Context, view *fsm.View, c *metav1.
 	}
 	var keys []share.Key
 	for _, t := range view.ShareTopics(g) {
-		if c.GetDelete() || slices.ContainsFunc(c.GetUnsubscribe(), func(id []byte) bool { return slices.Equal(id, t.UUID[:]) }) {
+		if removesTopic(c, t) {
 			for _, id := range t.PartitionIDs {
 				keys = append(keys, share.Key{Group: g.Name, PartitionID: id})
 			}
@@ -38,6 +39,33 @@ func (a *Queues) discardedStarts(ctx context.Context, view *fsm.View, c *metav1.
 		starts = append(starts, queueStart{keys[i].PartitionID, p.GetStartOffset()})
 	}
 	return starts
+}
+
+// describeDiscardedLetters returns a clause about the waiting letters that retention no longer keeps after a command,
+// or "" if there are none.
+func (a *Queues) describeDiscardedLetters(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup) string {
+	g, exists := view.ShareGroup(c.GetGroup())
+	if !exists {
+		return ""
+	}
+	topics := slices.DeleteFunc(groupconfig.LetterTopics(view, g), func(letters *fsm.Topic) bool {
+		jobs, automatic := view.JobTopic(letters)
+		return !c.GetDelete() && (!automatic || !removesTopic(c, jobs))
+	})
+	ctx, cancel := context.WithTimeout(ctx, listCountTimeout)
+	defer cancel()
+	switch n, known := a.queues.CountLetters(ctx, view, g.Name, topics...); {
+	case !known:
+		return ", and let an unknown number of waiting dead letters expire"
+	case n > 0:
+		return fmt.Sprintf(", and let %d waiting dead letters expire", n)
+	default:
+		return ""
+	}
+}
+
+func removesTopic(c *metav1.ChangeShareGroup, t *fsm.Topic) bool {
+	return c.GetDelete() || slices.ContainsFunc(c.GetUnsubscribe(), func(id []byte) bool { return slices.Equal(id, t.UUID[:]) })
 }
 
 // auditQueueChange audits a command, which is destructive if it deletes the queue or discards start offsets.

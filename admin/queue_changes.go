@@ -188,7 +188,8 @@ func (a *Queues) checkDeadLetterTopic(ctx context.Context, view *fsm.View, name 
 
 // commitChange commits and audits an operator's change to a queue.
 func (a *Queues) commitChange(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup, format string, args ...any) error {
-	return a.commitDiscarding(ctx, view, c, a.discardedStarts(ctx, view, c), fmt.Sprintf(format, args...))
+	change := fmt.Sprintf(format, args...) + a.describeDiscardedLetters(ctx, view, c)
+	return a.commitDiscarding(ctx, view, c, a.discardedStarts(ctx, view, c), change)
 }
 
 // commitDiscarding is like commitChange, for a caller that knows the start offsets that the command discards.

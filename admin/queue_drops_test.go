@@ -3,6 +3,7 @@ package admin
 
 import (
 	"context"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -88,6 +89,27 @@ func TestDefaultQueueReportsItsAutomaticLettersAndTheirDeletion(t *testing.T) {
 		f.Meta.MustApply(t, fsm.NewCommand(&metav1.SaveShareOffsets{Group: "q.redrive", Offsets: []*metav1.ShareOffset{saved}}))
 		require.EqualValues(t, 6, f.dropped().GetDeleted())
 	})
+}
+
+func TestRemovalsAuditTheLettersThatNoLongerWait(t *testing.T) {
+	for name, remove := range map[string]func(*queueFixture) error{
+		"queue": (*queueFixture).remove,
+		"topic": func(f *queueFixture) error {
+			return errorOf(f.AlterQueue(f.t.Context(), &streamhousev1.AlterQueueRequest{Name: "q", RemoveTopics: []string{"jobs"}}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withQueues(t, func(t *testing.T, f *queueFixture) {
+				require.NoError(t, f.create("q", nil, "jobs"))
+				f.settleWhere(f.lockAll(), streamhousev1.SettleAction_SETTLE_ACTION_REJECT, func(int32, int64) bool { return true })
+				<-time.After(5 * time.Second)
+				var audit strings.Builder
+				f.auth = auth.New(auth.Config{Metadata: f.Meta, Audit: slog.New(slog.NewTextHandler(&audit, nil))})
+				require.NoError(t, remove(f))
+				require.Contains(t, audit.String(), "let 6 waiting dead letters expire")
+			})
+		})
+	}
 }
 
 func TestTrimRecordsItsTimeForTheLetters(t *testing.T) {

@@ -122,8 +122,9 @@ func (a *app) queueDelete() *cobra.Command {
 	return a.deleteCommand(remove, &cobra.Command{
 		Use:   "delete QUEUE",
 		Short: "Delete a queue, but not its records",
-		Long: `Delete a queue with its configs and its progress. Its topics and dead letters remain. The
-queue must have no Kafka members, so stop those consumers first.`,
+		Long: `Delete a queue with its configs and its progress. Its topics and dead letters remain, but
+retention no longer waits for its jobs or for a redrive, so old ones expire within a minute.
+The queue must have no Kafka members, so stop those consumers first.`,
 		Example: `  streamhouse queue delete mailer`,
 		Args:    exactArgs("QUEUE"),
 	})
@@ -155,7 +156,30 @@ func (a *app) reportingDrops(ctx context.Context, admin *client.Admin, name stri
 	case unsettled > 0:
 		a.logf("warning: queue %s dropped %s", groupNameText(name), output.Count(unsettled, "unsettled record"))
 	}
+	if described && q.DeadLetterTopic != "" {
+		a.reportLostLetters(ctx, admin, name, q.DeadLetters, topics == nil)
+	}
 	return nil
+}
+
+// reportLostLetters says how many dead letters no longer wait after the deletion of a queue, or of some of its topics.
+// before is their earlier number, or nil if that is unknown.
+func (a *app) reportLostLetters(ctx context.Context, admin *client.Admin, name string, before *int64, deleted bool) {
+	after := new(int64(0))
+	if !deleted && before != nil && *before > 0 {
+		ctx, cancel := context.WithTimeout(ctx, 2*adviceTimeout)
+		defer cancel()
+		q, err := admin.DescribeQueue(ctx, name)
+		if err != nil || len(q.Topics) > 0 || q.DeadLetters != nil { // A queue without topics has no automatic letters.
+			after = q.DeadLetters
+		}
+	}
+	const format = "warning: queue %s no longer keeps %s for a redrive, so retention applies"
+	if before == nil || after == nil {
+		a.logf(format, groupNameText(name), "an unknown number of dead letters")
+	} else if *before > *after {
+		a.logf(format, groupNameText(name), output.Count(*before-*after, "dead letter"))
+	}
 }
 
 func (a *app) queueRedrive() *cobra.Command {

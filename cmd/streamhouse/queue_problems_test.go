@@ -130,6 +130,17 @@ func TestRemovalsSayHowManyRecordsTheyDrop(t *testing.T) {
 	require.Contains(t, s.run("", "queue", "delete", "q").stderr, "dropped 2 unsettled records\n")
 }
 
+func TestRemovalsSayHowManyLettersNoLongerWait(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("", "topic", "create", "u")
+	s.ok("", "queue", "create", "q", "--topic", "t,u")
+	s.ok("1\n2\n", "produce", "t")
+	s.ok("1\n", "produce", "u")
+	s.ok("", "queue", "receive", "q", "-n", "3", "--reject")
+	require.Contains(t, s.run("", "queue", "alter", "q", "--remove-topic", "u").stderr, "no longer keeps 1 dead letter for")
+	require.Contains(t, s.run("", "queue", "delete", "q").stderr, "no longer keeps 2 dead letters for")
+}
+
 func TestSecondDeliveryOfACrashedJobIsIsolatedIfItIsTheLast(t *testing.T) {
 	s := newShell(t, "t")
 	s.ok("", "queue", "create", "q", "--topic", "t", "--max-deliveries", "2", "--backoff", "0")
