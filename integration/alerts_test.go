@@ -105,7 +105,7 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	covered = append(covered, "MirrorIncomplete", "MirrorPaused")
 	// TestMetricsAreExact and the tests in shard/share cover their metrics.
 	covered = append(covered, "QueueRecordsDeleted", "QueueBacklogOld", "QueueDeadLettersStuck", "QueueFull", "QueueRecordsFailing",
-		"QueueRecordsSkipped", "QueueDueTimesUnusable")
+		"QueueRecordsSkipped", "QueueDueTimesUnusable", "QueueDeadLettersWaiting")
 	// The timers of fitness are not scaled. fitness_test.yml covers these rules.
 	covered = append(covered, "NodeRelapsing", "CommitsStalled", "LogOutputBlocked")
 	// Neither are those of the link probes. connections_test.yml covers these rules, and the table of sick nodes their

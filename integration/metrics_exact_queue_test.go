@@ -114,10 +114,12 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	_, err = queues.DeleteQueue(callContext(t), &streamhousev1.DeleteQueueRequest{Name: "lossy"})
 	require.NoError(t, err)
 	p.WaitValue(scrapeTimeout, `sum(streamhouse_queue_records{state="dead"})`, 0)
+	requireExpectations(t, p, expectSums("streamhouse_queue_waiting_letters", map[string]float64{mailer: 1}))
 	_, err = queues.RedriveQueue(callContext(t), &streamhousev1.RedriveQueueRequest{Name: "mailer"})
 	require.NoError(t, err)
 	requireExpectations(t, p, slices.Concat(
 		expectSums("streamhouse_queue_dead_letters_total", map[string]float64{mailer: 1}),
+		expectSums("streamhouse_queue_waiting_letters", map[string]float64{mailer: 0}),
 		expectSums("streamhouse_queue_requeued_records_total", map[string]float64{mailer: 1}),
 		expectSums("streamhouse_queue_deliveries_total", map[string]float64{mailer: 10, `queue="timed",`: 1}), // neither the deleted queue nor the redrive
 		[]expectation{

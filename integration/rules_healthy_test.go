@@ -235,6 +235,7 @@ var healthySeries = []struct {
 	{"streamhouse_queue_oldest_due_age_seconds", `queue="mailer"`, constant(0)},
 	{"streamhouse_queue_dead_letter_errors_total", `queue="mailer"`, constant(0)},
 	{"streamhouse_queue_full_partitions", `queue="mailer"`, constant(0)},
+	{"streamhouse_queue_waiting_letters", `queue="mailer"`, constant(0)},
 	{"streamhouse_queue_dropped_records_total", `queue="mailer",reason="failed"`, constant(0)},
 }
 

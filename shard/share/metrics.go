@@ -49,6 +49,7 @@ var (
 	recordsDesc  = newDesc("streamhouse_queue_records", "Unsettled records, by state.", "state")
 	ageDesc      = newDesc("streamhouse_queue_oldest_due_age_seconds", "Time for which the oldest ready record has been due, in seconds.")
 	fullDesc     = newDesc("streamhouse_queue_full_partitions", "Partitions that read no further records, because too many are unsettled.")
+	lettersDesc  = newDesc("streamhouse_queue_waiting_letters", "Dead letters that no redrive has covered.")
 	outcomesDesc = newDesc("streamhouse_queue_outcomes_total", "Deliveries that have ended, by outcome.", "outcome")
 	droppedDesc  = newDesc("streamhouse_queue_dropped_records_total", "Records that were settled without an accept or a dead letter.", "reason")
 
@@ -146,6 +147,7 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- recordsDesc
 	ch <- ageDesc
 	ch <- fullDesc
+	ch <- lettersDesc
 	for _, c := range counters {
 		ch <- c.desc
 	}
@@ -178,6 +180,9 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 			send(ageDesc, prometheus.GaugeValue, sum.oldestDueAge.Seconds())
 			send(fullDesc, prometheus.GaugeValue, float64(sum.full))
 		}
+		if sum, ok := led[RedriveGroup(g.Name)]; ok {
+			send(lettersDesc, prometheus.GaugeValue, float64(sum.Lag()))
+		}
 	}
 }
 
@@ -193,6 +198,9 @@ func sumGauges(terms []*term) map[string]gauges {
 	for _, t := range terms {
 		for _, q := range t.all() {
 			_ = q.do(func() error { // A share partition that this node does not serve is left to its leader.
+				if q.hasFormerLettersLocked() {
+					return nil
+				}
 				stats, sum := q.statsLocked(), sums[q.key.Group]
 				sum.add(stats.Counts)
 				if sum.oldestDueAge = max(sum.oldestDueAge, stats.OldestDueAge); stats.Full {

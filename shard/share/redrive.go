@@ -29,6 +29,18 @@ func configOf(view *fsm.View, group string) groupconfig.Share {
 	return config
 }
 
+// hasFormerLettersLocked reports whether the share partition belongs to a redrive group, and has the automatic letters
+// of a topic that was removed from its queue. No redrive covers those.
+func (q *queue) hasFormerLettersLocked() bool {
+	name, redrives := strings.CutSuffix(q.key.Group, fsm.RedriveSuffix)
+	if !redrives || q.manifest == nil {
+		return false
+	}
+	g, exists := q.view.ShareGroup(name)
+	jobs, automatic := q.view.JobTopic(q.view.TopicOf(q.manifest))
+	return exists && automatic && !g.HasTopic(jobs.UUID)
+}
+
 // Requeue makes settled and dead records available again, with the delivery count 0. keyHashes has the XXH64 of the keys, by
 // offset. If the records do not all fit, Requeue fails with QUEUE_FULL and changes nothing.
 //

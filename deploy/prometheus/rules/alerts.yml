@@ -933,6 +933,20 @@ groups:
           summary: "Queue {{ $labels.queue }} cannot store its dead letters"
           description: "Writes to the dead-letter topic of queue {{ $labels.queue }} have failed for 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueDeadLettersStuck.md
+      - alert: QueueDeadLettersWaiting
+        expr: |
+          max by (job, queue) (max_over_time(streamhouse_queue_waiting_letters[45s]) or streamhouse_queue_waiting_letters) > 0
+          or
+          -1 * max by (job, queue) (ALERTS{alertname="QueueDeadLettersWaiting",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, queue) streamhouse_queue_waiting_letters
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Queue {{ $labels.queue }} has failed jobs that wait for a redrive"
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}The largest backlog of a node is {{ $value | humanize }} dead letters. Their jobs do not run until you redrive them.{{ end }}"
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueDeadLettersWaiting.md
       # A sum would count a partition on both its old and its new leader.
       - alert: QueueFull
         expr: |

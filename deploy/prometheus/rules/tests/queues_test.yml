@@ -54,6 +54,39 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersStuck",alertstate="firing"})
         exp_samples: []
 
+  - name: QueueDeadLettersWaiting fires and resolves
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_queue_waiting_letters{job="streamhouse",instance="n1:8080",node="n1",queue="mailer"}'
+        values: '0x4 20x30 0x20'
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersWaiting",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 10m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersWaiting",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="QueueDeadLettersWaiting"}', value: 1}]
+      - eval_time: 37m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersWaiting",alertstate="firing"})
+        exp_samples: []
+
+  - name: QueueDeadLettersWaiting counts the letters once when their leader moves
+    interval: 15s
+    input_series:
+      - series: 'streamhouse_queue_waiting_letters{job="streamhouse",instance="n1:8080",node="n1",queue="mailer"}'
+        values: '20x23 stale'
+      - series: 'streamhouse_queue_waiting_letters{job="streamhouse",instance="n2:8080",node="n2",queue="mailer"}'
+        values: '_x24 20x4'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: QueueDeadLettersWaiting
+        exp_alerts:
+          - exp_labels: {job: streamhouse, severity: warning, queue: mailer}
+            exp_annotations:
+              summary: "Queue mailer has failed jobs that wait for a redrive"
+              description: "The largest backlog of a node is 20 dead letters. Their jobs do not run until you redrive them."
+              runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueDeadLettersWaiting.md
+
   - name: QueueFull fires and resolves
     interval: 1m
     input_series:

@@ -50,6 +50,8 @@ tests:
         values: '1000x9'
       - series: 'streamhouse_queue_full_partitions{job="streamhouse",instance="n1:8080",node="n1",queue="q"}'
         values: '1x9'
+      - series: 'streamhouse_queue_waiting_letters{job="streamhouse",instance="n1:8080",node="n1",queue="q"}'
+        values: '1x9'
       # These mirrors must not fire: the backlog of one shrinks, and the source of the other is down.
       - series: 'streamhouse_mirror_lag_seconds{job="streamhouse",instance="n1:8080",node="n1",mirror="shrinking"}'
         values: '90x9'
@@ -114,6 +116,9 @@ tests:
         exp_samples: [{labels: '{}', value: 3}]
       - eval_time: 18m
         expr: sum(count_over_time(ALERTS{alertname="QueueFull",alertstate="firing"}[100s]))
+        exp_samples: [{labels: '{}', value: 3}]
+      - eval_time: 18m
+        expr: sum(count_over_time(ALERTS{alertname="QueueDeadLettersWaiting",alertstate="firing"}[100s]))
         exp_samples: [{labels: '{}', value: 3}]
       - eval_time: 18m
         expr: count_over_time(ALERTS{alertname="MirrorLagHigh",mirror="shrinking"}[5m])

@@ -199,6 +199,8 @@ tests:
         values: '400x47 stale'
       - series: 'streamhouse_queue_full_partitions{job="streamhouse",instance="n1:8080",node="n1",queue="q"}'
         values: '1x47 0x32'
+      - series: 'streamhouse_queue_waiting_letters{job="streamhouse",instance="n1:8080",node="n1",queue="q"}'
+        values: '1x47 0x32'
       - series: 'streamhouse_mirror_topics{job="streamhouse",instance="n1:8080",node="n1",mirror="deleted",state="gap"}'
         values: '1x47 stale'
       - series: 'streamhouse_schema_unsaved_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
@@ -229,8 +231,14 @@ tests:
       - eval_time: 11m
         expr: count by (alertname) (ALERTS{alertname="QueueFull",alertstate="firing"})
         exp_samples: [{labels: '{alertname="QueueFull"}', value: 1}]
+      - eval_time: 11m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersWaiting",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="QueueDeadLettersWaiting"}', value: 1}]
       - eval_time: 15m
         expr: count by (alertname) (ALERTS{alertname="QueueFull",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 15m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersWaiting",alertstate="firing"})
         exp_samples: []
       - eval_time: 11m
         expr: count by (alertname) (ALERTS{alertname="MirrorTopicStopped",alertstate="firing"})
