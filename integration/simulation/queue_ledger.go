@@ -21,7 +21,7 @@ const (
 
 // LedgerPlan describes the queue of package ledger in a queue run. Its times count from the start of the workload.
 type LedgerPlan struct {
-	Enabled, Ordered              bool
+	Enabled, Ordered, Automatic   bool
 	GrowAt, RecreateAt, RedriveAt time.Duration
 	// IdleAt is when the worker stops for longer than the retention.
 	IdleAt time.Duration
@@ -49,7 +49,7 @@ func (x *queueRun) createLedger(ctx context.Context) error {
 		return nil
 	}
 	x.ledger = ledger.New(ledger.Config{
-		Conn: x.anyConn, Ordered: x.plan.Ledger.Ordered,
+		Conn: x.anyConn, Ordered: x.plan.Ledger.Ordered, Automatic: x.plan.Ledger.Automatic,
 		// Later jobs wait less, so that they do not prolong the run.
 		Delay: func() time.Duration {
 			return min(outlastRetention, max(x.plan.Duration+time.Second-time.Since(x.started), 200*time.Millisecond))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"time"
 
@@ -82,8 +83,12 @@ func (x *queueRun) redriveRepeatedly(ctx context.Context, q *history.Queue, r *r
 func (x *queueRun) redrive(ctx context.Context, nc *nodeClient, q *history.Queue) error {
 	ctx, cancel := context.WithTimeout(ctx, nativeTimeout)
 	defer cancel()
-	end, err := endOf(ctx, nc, history.Partition{Topic: lettersTopic})
-	if err != nil {
+	letters := lettersTopic
+	if q.Automatic { // The other automatic topics lose their letters after a redrive.
+		letters = fsm.LetterTopicName(topic)
+	}
+	end, err := endOf(ctx, nc, history.Partition{Topic: letters})
+	if err != nil && errorReason(err) != "TOPIC_NOT_FOUND" {
 		return err
 	}
 	q.Redriving()
@@ -97,6 +102,25 @@ func (x *queueRun) redrive(ctx context.Context, nc *nodeClient, q *history.Queue
 		if req.PageToken = resp.GetNextPageToken(); req.GetPageToken() == "" {
 			q.Redriven(end)
 			return nil
+		}
+	}
+}
+
+// moveLetters moves the automatic dead-letter topics, which do not exist when the mover gets its topics.
+func (x *queueRun) moveLetters(ctx context.Context, r *rand.Rand) {
+	for think(ctx, r, time.Second); x.feeding(ctx); think(ctx, r, time.Second) {
+		topics := slices.Collect(x.c.Metadata().LetterTopics())
+		if len(topics) == 0 {
+			continue
+		}
+		req := &streamhousev1.MovePartitionsRequest{
+			Topic: topics[r.IntN(len(topics))].Name, Destination: &streamhousev1.MovePartitionsRequest_Shard{Shard: x.mover.pickShard(r.Uint64())},
+		}
+		attemptCtx, cancel := context.WithTimeout(ctx, operatorTimeout)
+		resp, err := x.clients[r.IntN(nodes)].scaling.MovePartitions(attemptCtx, req)
+		cancel()
+		if x.trace.Event("operator", "move %v: %v, %v", req, resp, err); err == nil {
+			x.mover.count(movedLetters)
 		}
 	}
 }
@@ -169,8 +193,13 @@ func (x *queueRun) checkDrained(ctx context.Context) error {
 	return nil
 }
 
-// readBack records the remaining jobs and all letters.
+// readBack records the remaining letters and jobs. It reads the letters first, so that the original of an erased letter
+// is missing too.
 func (x *queueRun) readBack(ctx context.Context) error {
+	letters, err := x.readLetters(ctx)
+	if err != nil {
+		return err
+	}
 	for _, p := range jobPartitions {
 		records, err := x.readRetained(ctx, p)
 		if err != nil {
@@ -185,24 +214,39 @@ func (x *queueRun) readBack(ctx context.Context) error {
 			}
 		}
 	}
-	records, err := x.readRetained(ctx, history.Partition{Topic: lettersTopic})
-	if err != nil {
-		return err
-	}
-	letters := make(map[string][]history.Letter)
-	for _, r := range records {
-		queue, l, err := parseLetter(r)
-		if err != nil {
-			return fmt.Errorf("parse the letter %v: %w", r, err)
-		}
-		x.trace.Event("run", "a letter of %s: %v", queue, l)
-		letters[queue] = append(letters[queue], l)
-	}
-	x.mover.add(deadLetters, len(records))
 	for _, q := range x.queues {
 		q.Drained(x.sample(q), letters[q.Name])
 	}
 	return nil
+}
+
+// readLetters returns the letters of each queue.
+func (x *queueRun) readLetters(ctx context.Context) (map[string][]history.Letter, error) {
+	topics, view := []string{lettersTopic}, x.c.Metadata()
+	for _, name := range jobTopics {
+		if t, ok := view.Topic(fsm.LetterTopicName(name)); ok {
+			topics = append(topics, t.Name)
+		}
+	}
+	letters := make(map[string][]history.Letter)
+	for _, name := range topics {
+		records, err := x.readRetained(ctx, history.Partition{Topic: name})
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range records {
+			queue, l, err := parseLetter(r)
+			if err != nil {
+				return nil, fmt.Errorf("parse the letter %v: %w", r, err)
+			}
+			x.trace.Event("run", "a letter of %s in %s: %v", queue, name, l)
+			letters[queue] = append(letters[queue], l)
+		}
+		if x.mover.add(deadLetters, len(records)); name != lettersTopic {
+			x.mover.add(automaticLetters, len(records))
+		}
+	}
+	return letters, nil
 }
 
 func parseLetter(r *streamhousev1.ConsumedRecord) (queue string, _ history.Letter, _ error) {

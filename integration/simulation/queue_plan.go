@@ -14,7 +14,7 @@ import (
 // strikes a leader that takes part in it.
 type QueuePlan struct {
 	Plan
-	// Queues consume the same topics, and share a dead-letter topic.
+	// Queues consume the same topics, and share their dead-letter topics.
 	Queues []history.QueueRules
 	// Moves adds the operator of a move run. Resets and Redrives let the queues' operator do these things.
 	Moves, Resets, Redrives bool
@@ -81,8 +81,19 @@ func NewQueuePlan(seed uint64) QueuePlan {
 	}
 	p.Steady = !p.Queues[0].Ordered && r.IntN(3) == 0
 	p.addLedger()
+	p.addAutomaticLetters()
 	p.addSealing(sealingLead)
 	return p
+}
+
+// addAutomaticLetters makes the queues of half of the runs name no dead-letter topic. Like addLedger, it uses a separate
+// random number generator.
+func (p *QueuePlan) addAutomaticLetters() {
+	automatic := rand.New(rand.NewPCG(p.Seed, 1260)).IntN(2) == 0
+	for i := range p.Queues {
+		p.Queues[i].Automatic = automatic && p.Queues[i].HasDeadLetters
+	}
+	p.Ledger.Automatic = automatic
 }
 
 // String returns a description of the plan, with one line per fault.
@@ -108,10 +119,10 @@ func queueConfig(q history.QueueRules) map[string]string {
 	if q.Ordered {
 		config[groupconfig.Ordering] = "key"
 	}
-	if q.HasDeadLetters {
-		config[groupconfig.DeadLetterTopic], config[groupconfig.DeadLetterCopy] = lettersTopic, "true"
-	} else {
+	if !q.HasDeadLetters {
 		config[groupconfig.DeadLetterEnable] = "false"
+	} else if !q.Automatic {
+		config[groupconfig.DeadLetterTopic], config[groupconfig.DeadLetterCopy] = lettersTopic, "true"
 	}
 	return config
 }

@@ -31,6 +31,8 @@ const (
 	blockedRecords   = "sightings of blocked records"
 	waitingLetters   = "sightings of refused letters"
 	deadLetters      = "dead letters"
+	automaticLetters = "automatic letters"
+	movedLetters     = "moves of automatic letters"
 	requeuedRecords  = "requeued records"
 	resets           = "resets"
 	lateSaves        = "late saves"
@@ -185,6 +187,9 @@ func (x *queueRun) startClients(ctx context.Context) (await func() error) {
 		feed(x.feedLedger)
 		r := random()
 		others.wg.Go(func() { x.workOnLedger(ctx, r) })
+	}
+	if x.plan.Moves && x.plan.Ledger.Automatic {
+		feed(x.moveLetters)
 	}
 	if x.plan.Moves {
 		x.mover.startClients(ctx, others)

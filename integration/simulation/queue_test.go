@@ -37,6 +37,8 @@ var minQueueCoverage = coverageLimits{
 	{blockedRecords, 10},
 	{waitingLetters, 0.15},
 	{deadLetters, 3},
+	{automaticLetters, 1},
+	{movedLetters, 0.1},
 	{requeuedRecords, 0.8},
 	{droppedRecords + "failed", 0.2},
 	{droppedRecords + "retention", 1},

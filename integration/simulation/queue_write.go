@@ -17,7 +17,10 @@ import (
 const poisonSuffix = "!"
 
 func (x *queueRun) newJob(p history.Partition, key string) *history.Job {
-	return &history.Job{Write: history.Write{Partition: p, Key: key, Value: fmt.Sprint("job", x.ids.Add(1))}, Removable: p.Topic != topic}
+	return &history.Job{
+		Write:     history.Write{Partition: p, Key: key, Value: fmt.Sprint("job", x.ids.Add(1))},
+		Removable: p.Topic != topic, Compacted: p.Topic == compactedTopic.name,
+	}
 }
 
 // randomJobs returns a batch for a random partition. There are few keys, so that records block and replace each other.

@@ -43,8 +43,8 @@ type Job struct {
 	Write
 	// Due is the time in the record's header, if it has one.
 	Due time.Time
-	// Removable is set if retention or compaction may remove the record.
-	Removable bool
+	// Removable is set if retention or compaction may remove the record. Compacted is set if compaction may.
+	Removable, Compacted bool
 
 	sent, committing time.Duration
 	// stored is set if the job was acknowledged at offset, and no recovery may have lost it since.
@@ -117,6 +117,9 @@ type QueueRules struct {
 	Lock, Backoff, MaxBackoff                  time.Duration
 	Limit                                      int
 	Committed, Delays, Ordered, HasDeadLetters bool
+	// Automatic is set if the letters go to the automatic topics. Those of a Removable job are then deleted after their
+	// redrive, and those of a Compacted job also with their original.
+	Automatic bool
 }
 
 // Queue is the history of one queue, which consumes all jobs from the start.

@@ -130,7 +130,7 @@ func (c *queueChecker) ownRecords(p Partition) []Record {
 func (c *queueChecker) checkAccounted() {
 	missing := make(map[Partition][]string)
 	for value, j := range c.h.jobs {
-		if j.stored && !slices.ContainsFunc(c.letters, func(l Letter) bool { return l.Value == value }) &&
+		if j.stored && !c.mayBeErased(j) && !slices.ContainsFunc(c.letters, func(l Letter) bool { return l.Value == value }) &&
 			!slices.ContainsFunc(c.byValue[value], func(d *Delivery) bool { return d.mayBeAccepted(never) }) {
 			missing[j.Partition] = append(missing[j.Partition], value)
 		}
@@ -140,6 +140,12 @@ func (c *queueChecker) checkAccounted() {
 			c.report(Lost, p, "%d drops are reported, but %d jobs were neither accepted nor dead-lettered: %v", c.dropped[p], len(missing[p]), missing[p])
 		}
 	}
+}
+
+// mayBeErased reports whether compaction may have removed a job together with its automatic letter.
+func (c *queueChecker) mayBeErased(j *Job) bool {
+	remains := slices.ContainsFunc(c.h.logs[j.Partition], func(r Record) bool { return r.Value == j.Value })
+	return c.Automatic && j.Compacted && !remains && c.mayHaveFailed(j.Value, never)
 }
 
 // mayBeAccepted reports whether a worker may have accepted a delivery by some time.
@@ -159,7 +165,7 @@ func (c *queueChecker) checkLetters() {
 		}
 		returned := slices.ContainsFunc(deliveries, func(d *Delivery) bool { return d.by.end >= written }) ||
 			slices.ContainsFunc(c.letters, func(o Letter) bool { return o.Value == l.Value && o.Position != l.Position })
-		if !returned && l.Position < c.redrivenBelow && c.resets[p] == nil && c.knowsLettersAt(written) {
+		if !returned && l.Position < c.redrivenBelow && c.resets[p] == nil && c.knowsLetters(l.Value, written) {
 			c.report(Skipped, p, "a redrive has covered the letter from %s, but offset %d was not delivered again", written, l.Offset)
 		}
 	}
@@ -167,8 +173,11 @@ func (c *queueChecker) checkLetters() {
 
 func (c *queueChecker) writtenAt(l Letter) time.Duration { return l.Written.Sub(c.h.start) }
 
-// knowsLettersAt reports whether all letters that existed at a time were read back.
-func (c *queueChecker) knowsLettersAt(at time.Duration) bool {
+// knowsLetters reports whether all letters that a job had at a time were read back.
+func (c *queueChecker) knowsLetters(value string, at time.Duration) bool {
+	if j := c.h.jobs[value]; c.Automatic && j != nil && j.Removable {
+		return false
+	}
 	return c.HasDeadLetters && c.drained != nil && (len(c.h.recoveries) == 0 || at >= slices.Max(c.h.recoveries))
 }
 
@@ -192,7 +201,7 @@ func (c *queueChecker) mayBeSettled(p Partition, r Record, generation uint64, by
 	switch {
 	case accepted || r.Offset < reset.offset:
 		return true
-	case !c.knowsLettersAt(by):
+	case !c.knowsLetters(r.Value, by):
 		return c.mayHaveFailed(r.Value, by)
 	}
 	return slices.ContainsFunc(c.letters, func(l Letter) bool {
@@ -220,7 +229,7 @@ func (c *queueChecker) mayBeRedriven(d *Delivery) bool {
 	switch {
 	case d.by.end < c.firstRedrive:
 		return false
-	case !c.knowsLettersAt(d.by.end):
+	case !c.knowsLetters(d.Value, d.by.end):
 		return c.mayHaveFailed(d.Value, d.by.end)
 	}
 	return slices.ContainsFunc(c.letters, func(l Letter) bool {

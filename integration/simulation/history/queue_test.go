@@ -54,6 +54,13 @@ func (f *queueFixture) storeLetter() {
 	f.stored = append(f.stored, Letter{Partition: p0, Record: f.log[0], Position: int64(len(f.stored)), Written: time.Now()})
 }
 
+// useAutomaticLetters gives the queue automatic letters, and makes its first job an acknowledged and removable one.
+func (f *queueFixture) useAutomaticLetters(compacted bool) {
+	j := f.h.jobs["a"]
+	f.Automatic, j.Removable, j.Compacted = true, true, compacted
+	f.h.Acknowledged(0, j)
+}
+
 func (f *queueFixture) reset(offset int64) {
 	f.Resetting(p0, offset, f.sample())
 	f.state.Oldest, f.state.Newest = 2, 2
@@ -89,6 +96,19 @@ func TestQueueInvariants(t *testing.T) {
 			f.finish(0, Reject)
 			valid(func() { f.HasDeadLetters = false })
 			f.drain(1)
+		}},
+		"an automatic letter expires": {Lost, func(f *queueFixture, valid steps) {
+			f.finish(0, Reject)
+			f.useAutomaticLetters(false)
+			valid(f.storeLetter)
+			f.drain(1)
+		}},
+		"an automatic letter is erased without its original": {Lost, func(f *queueFixture, valid steps) {
+			f.finish(0, Reject)
+			f.finish(1, Accept)
+			f.useAutomaticLetters(true)
+			valid(func() { f.log = f.log[1:] })
+			f.drain()
 		}},
 		"a letter has no cause": {Phantom, func(f *queueFixture, valid steps) {
 			valid(func() { f.finish(0, Reject) })

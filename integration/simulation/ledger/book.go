@@ -102,7 +102,9 @@ type ending struct {
 	// incarnations and dropped have an entry for each topic.
 	incarnations map[string]string
 	dropped      map[string]int
-	letters      []*streamhousev1.ConsumedRecord
+	// letters has those that existed before the last redrive, and droppedLetters counts those that never got one.
+	letters        []*streamhousev1.ConsumedRecord
+	droppedLetters int
 }
 
 // maxViolations keeps a report readable.
@@ -173,6 +175,9 @@ func (b *book) check(end ending) []history.Violation {
 		default:
 			lettered[j] = true
 		}
+	}
+	if end.droppedLetters > 0 && b.epoch == 0 { // A recovery may repeat a redrive, whose letters are then gone.
+		b.report(history.Lost, LettersTopic, "the queue reports that %d letters were deleted before their redrive", end.droppedLetters)
 	}
 	b.totals.Letters = len(lettered)
 	for _, topic := range []string{GrowingTopic, RecreatedTopic} {

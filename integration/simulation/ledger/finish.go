@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // Finish drains the queue, redrives its letters, drains it again, and returns an error for each violation. Only a worker may
@@ -17,7 +20,8 @@ func (l *Ledger) Finish(ctx context.Context, retry func(func(context.Context) er
 	var end ending
 	drain := func(ctx context.Context) error { return l.checkDrained(ctx, &end) }
 	readLetters := func(ctx context.Context) error { return l.readLetters(ctx, &end) }
-	for _, step := range []func(context.Context) error{drain, l.Redrive, drain, readLetters} {
+	// Retention deletes automatic letters right after their redrive.
+	for _, step := range []func(context.Context) error{drain, readLetters, l.Redrive, drain} {
 		if err := errors.Join(ctx.Err(), retry(step)); err != nil {
 			return Totals{}, fmt.Errorf("finish queue %s: %w", Queue, err)
 		}
@@ -42,25 +46,50 @@ func (l *Ledger) checkDrained(ctx context.Context, end *ending) error {
 		}
 	}
 	resp, err := n.DescribeQueue(ctx, &streamhousev1.DescribeQueueRequest{Name: Queue})
+	end.droppedLetters = int(resp.GetSummary().GetDropped().GetDeleted())
 	for _, p := range resp.GetPartitions() {
 		if p.GetUnavailable() || proto.Size(p.GetCounts()) > 0 {
 			return fmt.Errorf("the queue has lag: %v", p)
 		}
 		d := p.GetDropped()
 		end.dropped[p.GetTopic()] += int(d.GetFailed() + d.GetDeleted() + d.GetCompacted() + d.GetSkipped())
+		end.droppedLetters -= int(d.GetDeleted())
 	}
 	l.cfg.Logf("drained: %v, %v", resp.GetPartitions(), err)
 	return err
 }
 
 func (l *Ledger) readLetters(ctx context.Context, end *ending) error {
-	n := l.anyNode()
-	resp, err := n.ListOffsets(ctx, &streamhousev1.ListOffsetsRequest{Topic: LettersTopic, Position: &streamhousev1.ListOffsetsRequest_Latest{Latest: true}})
-	end.letters = nil
-	for next := int64(0); err == nil && next < resp.GetOffsets()[0].GetOffset(); {
-		var page *streamhousev1.ConsumeResponse
-		page, err = n.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: LettersTopic, Offset: next})
-		end.letters, next = append(end.letters, page.GetRecords()...), page.GetNextOffset()
+	n, topics := l.anyNode(), []string{LettersTopic}
+	if l.cfg.Automatic {
+		topics = []string{fsm.LetterTopicName(GrowingTopic), fsm.LetterTopicName(RecreatedTopic)}
 	}
-	return err
+	end.letters = nil
+	for _, topic := range topics {
+		letters, err := n.readRetained(ctx, topic)
+		if err != nil && (!l.cfg.Automatic || status.Code(err) != codes.NotFound) { // The first letter creates an automatic topic.
+			return err
+		}
+		end.letters = append(end.letters, letters...)
+	}
+	return nil
+}
+
+// readRetained returns the records of a topic with one partition.
+func (n node) readRetained(ctx context.Context, topic string) (records []*streamhousev1.ConsumedRecord, _ error) {
+	first, err := n.ListOffsets(ctx, &streamhousev1.ListOffsetsRequest{
+		Topic: topic, Position: &streamhousev1.ListOffsetsRequest_Earliest{Earliest: true},
+	})
+	if err != nil {
+		return nil, err
+	}
+	last, err := n.ListOffsets(ctx, &streamhousev1.ListOffsetsRequest{
+		Topic: topic, Position: &streamhousev1.ListOffsetsRequest_Latest{Latest: true},
+	})
+	for next := first.GetOffsets()[0].GetOffset(); err == nil && next < last.GetOffsets()[0].GetOffset(); {
+		var page *streamhousev1.ConsumeResponse
+		page, err = n.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: topic, Offset: next})
+		records, next = append(records, page.GetRecords()...), page.GetNextOffset()
+	}
+	return records, err
 }

@@ -48,7 +48,9 @@ type Config struct {
 	Delay func() time.Duration
 	// Ordered enables order by key.
 	Ordered bool
-	Logf    func(format string, args ...any)
+	// Automatic replaces LettersTopic with the automatic dead-letter topics, which have the short retention too.
+	Automatic bool
+	Logf      func(format string, args ...any)
 }
 
 // Ledger has the operations of a writer, a worker and an operator, and records their results. Each operation makes one attempt.
@@ -112,7 +114,9 @@ func (l *Ledger) Create(ctx context.Context) error {
 	}
 	config := map[string]string{
 		groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.DelayEnable: "true", groupconfig.BackoffMs: "0",
-		groupconfig.DeadLetterTopic: LettersTopic, groupconfig.DeadLetterCopy: "true",
+	}
+	if !l.cfg.Automatic {
+		config[groupconfig.DeadLetterTopic], config[groupconfig.DeadLetterCopy] = LettersTopic, "true"
 	}
 	if l.cfg.Ordered {
 		config[groupconfig.Ordering] = "key"
