@@ -88,11 +88,20 @@ func (m *mutation) shareLimits(t *Topic) {
 	m.shareLimits(&letters)
 }
 
-// noteLoweredLimits records the time of a change after which a topic deletes its records sooner.
+// noteLoweredLimits records the time of a change after which a topic deletes its records sooner. A later raise confines
+// that request to the records that are gone by then. A limit on the size needs no record, because the letters get it too.
 func (m *mutation) noteLoweredLimits(before, after *Topic, nowMs int64) {
-	from, to := before.EffectiveConfig(), after.EffectiveConfig()
-	if isLowerLimit(to.RetentionMs, from.RetentionMs) || isLowerLimit(to.RetentionBytes, from.RetentionBytes) {
-		m.editErasure(after, func(e *metav1.LetterErasure) { e.LoweredMs = max(e.GetLoweredMs(), nowMs) })
+	from, to := before.EffectiveConfig().RetentionMs, after.EffectiveConfig().RetentionMs
+	letters, ok := m.LetterTopic(after)
+	switch {
+	case isLowerLimit(to, from):
+		m.editErasure(after, func(e *metav1.LetterErasure) { e.LoweredMs, e.RaisedAt = max(e.GetLoweredMs(), nowMs), nil })
+	case ok && isLowerLimit(from, to) && letters.Erasure.GetLoweredMs() != 0 && len(letters.Erasure.GetRaisedAt()) == 0:
+		starts := make(map[int32]int64)
+		for p := range m.PartitionsOf(after) {
+			starts[p.Number] = p.LogStart
+		}
+		m.editErasure(after, func(e *metav1.LetterErasure) { e.RaisedAt = starts })
 	}
 }
 
@@ -115,7 +124,8 @@ func (m *mutation) editErasure(t *Topic, edit func(*metav1.LetterErasure)) {
 	if known, ok := m.LetterTopic(t); ok {
 		letters := *known
 		letters.Erasure = &metav1.LetterErasure{
-			Trimmed: make(map[int32]int64), TrimmedByTime: make(map[int32]*metav1.TimedTrim), LoweredMs: known.Erasure.GetLoweredMs(),
+			Trimmed: make(map[int32]int64), TrimmedByTime: make(map[int32]*metav1.TimedTrim),
+			LoweredMs: known.Erasure.GetLoweredMs(), RaisedAt: known.Erasure.GetRaisedAt(),
 		}
 		maps.Copy(letters.Erasure.GetTrimmedByTime(), known.Erasure.GetTrimmedByTime())
 		maps.Copy(letters.Erasure.GetTrimmed(), known.Erasure.GetTrimmed())

@@ -201,6 +201,26 @@ func TestLoweredLimitErasesTheEarlierLettersWithTheirOriginals(t *testing.T) {
 	})
 }
 
+func TestLimitErasesNoLetterOfARecordThatItHasNotDeleted(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		alter := func(key, value string) {
+			f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "jobs", SetConfig: configs{key: value}, TimeMs: time.Now().UnixMilli()}))
+		}
+		f.failInTurn(retaining)
+		f.deleteJobs(f.ids[0], 1, false)
+		alter(fsm.ConfigRetentionBytes, "1000000000000")
+		f.runKeeper()
+		require.Equal(t, []string{"a", "b", "c"}, f.readableLetters("jobs"))
+
+		alter(fsm.ConfigRetentionMs, "90")
+		alter(fsm.ConfigRetentionMs, "604800000")
+		f.deleteJobs(f.ids[0], 2, false)
+		f.deleteJobs(f.ids[1], 1, false)
+		f.runKeeper()
+		require.Equal(t, []string{"a", "c"}, f.readableLetters("jobs"), "only b was gone while the limit was lower")
+	})
+}
+
 func TestCompactionErasesTheLettersOfReplacedRecords(t *testing.T) {
 	onLeader(t, func(t *testing.T, f *fixture) {
 		id := f.CreateCompactedTopic(t, "table")

@@ -48,7 +48,8 @@ const (
 // wasErased reports whether a request covers a letter whose original is gone. e may be nil.
 func wasErased(e *metav1.LetterErasure, l *deadletter.Letter) bool {
 	byTime := e.GetTrimmedByTime()[l.Partition]
-	return e != nil && (l.Offset < e.GetTrimmed()[l.Partition] || l.WrittenMs <= e.GetLoweredMs()) ||
+	lowered := e != nil && l.WrittenMs <= e.GetLoweredMs() && (len(e.GetRaisedAt()) == 0 || l.Offset < e.GetRaisedAt()[l.Partition])
+	return lowered || l.Offset < e.GetTrimmed()[l.Partition] ||
 		l.Offset < byTime.GetOffset() && l.Copy.GetTimestampMs() < byTime.GetBeforeMs()
 }
 

@@ -1479,10 +1479,12 @@ type LetterErasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The highest offset to which a client has trimmed each partition, by its number.
 	Trimmed map[int32]int64 `protobuf:"bytes,1,rep,name=trimmed,proto3" json:"trimmed,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// When retention.ms or retention.bytes was last lowered, or 0.
+	// When retention.ms was last lowered, or 0.
 	LoweredMs int64 `protobuf:"varint,2,opt,name=lowered_ms,json=loweredMs,proto3" json:"lowered_ms,omitempty"`
 	// The trims for which a client has named a time, by partition number. They are not part of trimmed.
 	TrimmedByTime map[int32]*TimedTrim `protobuf:"bytes,3,rep,name=trimmed_by_time,json=trimmedByTime,proto3" json:"trimmed_by_time,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The log start offsets at which retention.ms was raised again, by partition number. It is empty until then.
+	RaisedAt      map[int32]int64 `protobuf:"bytes,4,rep,name=raised_at,json=raisedAt,proto3" json:"raised_at,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1534,6 +1536,13 @@ func (x *LetterErasure) GetLoweredMs() int64 {
 func (x *LetterErasure) GetTrimmedByTime() map[int32]*TimedTrim {
 	if x != nil {
 		return x.TrimmedByTime
+	}
+	return nil
+}
+
+func (x *LetterErasure) GetRaisedAt() map[int32]int64 {
+	if x != nil {
+		return x.RaisedAt
 	}
 	return nil
 }
@@ -2821,18 +2830,22 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x16recovered_retention_ms\x18\x14 \x01(\x03R\x14recoveredRetentionMs\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x82\x04\n" +
 	"\rLetterErasure\x12I\n" +
 	"\atrimmed\x18\x01 \x03(\v2/.streamhouse.meta.v1.LetterErasure.TrimmedEntryR\atrimmed\x12\x1d\n" +
 	"\n" +
 	"lowered_ms\x18\x02 \x01(\x03R\tloweredMs\x12]\n" +
-	"\x0ftrimmed_by_time\x18\x03 \x03(\v25.streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntryR\rtrimmedByTime\x1a:\n" +
+	"\x0ftrimmed_by_time\x18\x03 \x03(\v25.streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntryR\rtrimmedByTime\x12M\n" +
+	"\traised_at\x18\x04 \x03(\v20.streamhouse.meta.v1.LetterErasure.RaisedAtEntryR\braisedAt\x1a:\n" +
 	"\fTrimmedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a`\n" +
 	"\x12TrimmedByTimeEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x124\n" +
-	"\x05value\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.TimedTrimR\x05value:\x028\x01\"@\n" +
+	"\x05value\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.TimedTrimR\x05value:\x028\x01\x1a;\n" +
+	"\rRaisedAtEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"@\n" +
 	"\tTimedTrim\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1b\n" +
 	"\tbefore_ms\x18\x02 \x01(\x03R\bbeforeMs\"\xd6\x01\n" +
@@ -2970,7 +2983,7 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
 	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
@@ -3001,20 +3014,21 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	nil,                         // 26: streamhouse.meta.v1.TopicItem.ConfigEntry
 	nil,                         // 27: streamhouse.meta.v1.LetterErasure.TrimmedEntry
 	nil,                         // 28: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
-	nil,                         // 29: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*SetScaling)(nil),          // 30: streamhouse.meta.v1.SetScaling
-	(*ChangeAccess)(nil),        // 31: streamhouse.meta.v1.ChangeAccess
-	(*SchemaItem)(nil),          // 32: streamhouse.meta.v1.SchemaItem
-	(*LayoutItem)(nil),          // 33: streamhouse.meta.v1.LayoutItem
-	(*MoveItem)(nil),            // 34: streamhouse.meta.v1.MoveItem
-	(*MirrorItem)(nil),          // 35: streamhouse.meta.v1.MirrorItem
-	(*ShareGroupItem)(nil),      // 36: streamhouse.meta.v1.ShareGroupItem
-	(*TopicMirror)(nil),         // 37: streamhouse.meta.v1.TopicMirror
+	nil,                         // 29: streamhouse.meta.v1.LetterErasure.RaisedAtEntry
+	nil,                         // 30: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*SetScaling)(nil),          // 31: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 32: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 33: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 34: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 35: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 36: streamhouse.meta.v1.MirrorItem
+	(*ShareGroupItem)(nil),      // 37: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 38: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	30, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	31, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
 	6,  // 3: streamhouse.meta.v1.SnapshotHeader.generations:type_name -> streamhouse.meta.v1.Generations
 	8,  // 4: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
 	9,  // 5: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
@@ -3023,37 +3037,38 @@ var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	18, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
 	21, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
 	22, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	31, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	32, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
 	20, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	32, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
-	33, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
-	34, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	33, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	34, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	35, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
 	19, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	35, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	36, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	36, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	37, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
 	17, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
 	0,  // 20: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
 	25, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
 	2,  // 22: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
 	26, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	37, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	38, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
 	13, // 25: streamhouse.meta.v1.TopicItem.deletion:type_name -> streamhouse.meta.v1.TopicDeletion
 	11, // 26: streamhouse.meta.v1.TopicItem.erasure:type_name -> streamhouse.meta.v1.LetterErasure
 	27, // 27: streamhouse.meta.v1.LetterErasure.trimmed:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedEntry
 	28, // 28: streamhouse.meta.v1.LetterErasure.trimmed_by_time:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
-	15, // 29: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 30: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	16, // 31: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
-	15, // 32: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
-	29, // 33: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	24, // 34: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 35: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	12, // 36: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry.value:type_name -> streamhouse.meta.v1.TimedTrim
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	29, // 29: streamhouse.meta.v1.LetterErasure.raised_at:type_name -> streamhouse.meta.v1.LetterErasure.RaisedAtEntry
+	15, // 30: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 31: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	16, // 32: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
+	15, // 33: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
+	30, // 34: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	24, // 35: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 36: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	12, // 37: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry.value:type_name -> streamhouse.meta.v1.TimedTrim
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -3092,7 +3107,7 @@ func file_streamhouse_meta_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
