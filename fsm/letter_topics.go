@@ -4,6 +4,7 @@ import (
 	"iter"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -62,6 +63,18 @@ func (v *View) JobTopic(letters *Topic) (*Topic, bool) {
 		return v.Topic(name)
 	}
 	return nil, false
+}
+
+// ForeignLetters reports whether a name is that of an automatic dead-letter topic which a mirror must not create,
+// because the topic of its jobs here is no copy of that mirror, or was deleted. The letters would become that topic's.
+func (v *View) ForeignLetters(mr *Mirror, name string) bool {
+	if !IsLetterTopic(name) {
+		return false
+	}
+	if jobs, exists := v.Topic(access.JobTopic(name)); exists {
+		return jobs.Mirror.GetMirror() != mr.Name
+	}
+	return slices.Contains(mr.DeletedTopics, access.JobTopic(name))
 }
 
 // shareLimits gives the automatic dead-letter topic of a live topic the limits and the protection of that topic. A

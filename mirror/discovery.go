@@ -62,6 +62,7 @@ func planTopics(ctx context.Context, client *source.Client, view *fsm.View, m *f
 		switch {
 		case !own && slices.Contains(m.DeletedTopics, name):
 			plan.notices.Addf(noticeTopic, name, "not copied, because its copy was deleted here")
+		case !exists && view.ForeignLetters(m, name): // The topic of its jobs has a notice.
 		case exists && !own, own && (theirs.Replaces(t) || t.Mirrored() && orphanCause(t, theirs) == causeRecreated):
 			contested = append(contested, name)
 		case own && (!view.Copying(t) || orphanCause(t, theirs) != ""):

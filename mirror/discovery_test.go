@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/source"
@@ -62,6 +63,21 @@ func TestAutomaticLettersAreSelectedWithTheirTopic(t *testing.T) {
 		f.editTopic("__dead.a", func(topic *sourcetest.Topic) { topic.Internal = true })
 		f.wait(syncInterval)
 		require.NotNil(t, f.stored("__dead.a"))
+	})
+}
+
+func TestAutomaticLettersAreNotCopiedToAnotherTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.start("a")
+		_, err := f.group.Propose(t.Context(), fsm.NewCommand(&metav1.CreateTopic{Name: "local", Uuid: []byte{15: 9}, Partitions: 1}))
+		require.NoError(t, err)
+		for _, name := range []string{"local", "__dead.local", "new", "__dead.new"} {
+			f.addTopic(name)
+		}
+		f.wait(syncInterval)
+		require.Nil(t, f.stored("__dead.local"))
+		require.NotNil(t, f.stored("__dead.new"))
 	})
 }
 

@@ -79,7 +79,7 @@ func (tm topicMap) empty(t *fsm.Topic) bool {
 func (tm topicMap) selecting(name string) (*fsm.Mirror, bool) {
 	if original, exists := tm.source[name]; exists && !original.Internal && fsm.ValidateName(name) == nil {
 		for _, m := range tm.mirrors {
-			if !m.Finished && m.Topics.MatchTopic(name) && !slices.Contains(m.DeletedTopics, name) {
+			if !m.Finished && m.Topics.MatchTopic(name) && !slices.Contains(m.DeletedTopics, name) && !tm.view.ForeignLetters(m, name) {
 				return m, true
 			}
 		}
