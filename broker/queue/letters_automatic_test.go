@@ -124,6 +124,14 @@ func TestJobsStayDeadIfTheNameOfTheirTopicIsTooLong(t *testing.T) {
 		stats := f.stats(long.PartitionIDs[0])
 		require.EqualValues(t, 1, stats.Dead)
 		require.Contains(t, stats.DeadLetterError, groupconfig.DeadLetterTopic)
+
+		f.advance(time.Minute)
+		saved, _ := f.Meta.View().ShareStart("q", long.PartitionIDs[0])
+		require.False(t, saved.Retains, "the letter would expire with its original")
+		f.deleteJobs(long.PartitionIDs[0], 1, false)
+		f.advance(5 * time.Second)
+		stats = f.stats(long.PartitionIDs[0])
+		require.Equal(t, []int64{0, 1}, []int64{stats.Dead, stats.Drops.Deleted})
 	})
 }
 

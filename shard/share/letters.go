@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
@@ -38,6 +39,29 @@ type letterState struct {
 	from int64
 	// failure is the error of the last write, or empty.
 	failure string
+}
+
+// lacksLetterTopic reports whether the automatic letters cannot be stored until an operator acts, because their topic
+// cannot be created or is read-only.
+func (c *conditions) lacksLetterTopic() bool {
+	if c.manifest == nil || !c.config.AutomaticLetters(c.view) {
+		return false
+	}
+	t := c.view.TopicOf(c.manifest)
+	return t.Mirrored() || fsm.ValidateName(fsm.LetterTopicName(t.Name)) != nil
+}
+
+// discardUnstorableLocked settles the dead records that have been deleted while they had no topic for their letters.
+// Those would have no copy anymore, and the records would fill the partition.
+func (q *queue) discardUnstorableLocked() error {
+	if q.draft.index.counts.Dead == 0 || !q.lacksLetterTopic() {
+		return nil
+	}
+	var deleted offsetSet
+	for _, c := range q.draft.inState(Dead, 0, q.logStart) {
+		deleted.add(c)
+	}
+	return q.discardLocked(causeLetterIncomplete, deleted)
 }
 
 func (q *queue) startLettersLocked() {

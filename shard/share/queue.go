@@ -301,6 +301,7 @@ func (q *queue) maintain() (needed bool) {
 	}
 	maps.DeleteFunc(q.sessions, func(_ string, last time.Time) bool { return q.now.Sub(last) > q.config.LockDuration+sessionIdleTime })
 	_ = q.discardDeletedLocked() // The next tick retries.
+	_ = q.discardUnstorableLocked()
 	q.startLettersLocked()
 	// The drops of dead letters are reported from the saved totals.
 	if q.mayExpireLocked() || IsRedriveGroup(q.key.Group) && q.saved.Drops.Max(q.draft.drops) != q.saved.Drops {

@@ -18,12 +18,14 @@ func (q *queue) retainFromLocked() (offset int64, ok bool) {
 	if c.OrderByKey && (c.Delay || c.Backoff > 0 || q.hasBlockedLocked()) || start < q.saved.InheritedEnd && (c.Waits() || q.saved.Retains) {
 		return start, true
 	}
+	// A letter that would expire with its original must not keep that original for as long as it lacks a topic.
+	holdsDead := q.letters.failure != "" && (c.RetainLetters || !q.lacksLetterTopic())
 	waits := func(s status) bool {
 		recent := q.topic.RetentionMs == fsm.Unlimited || q.nowMs-s.dueMs <= q.topic.RetentionMs
 		// A refund takes back the delivery, but cannot restore the due time that the lock has replaced. Only the size of that
 		// delivery then tells a record that may have been delayed from a backlog, even if delays have been disabled since.
 		started := s.state != available || s.deliveries > 0 || s.deliverySize > 0
-		stuck := s.dead() && q.letters.failure != ""
+		stuck := s.dead() && holdsDead
 		return s.state == scheduled || stuck || started && (c.Waits() || q.saved.Retains) || recent && c.Waits()
 	}
 	if offset, ok = q.draft.first(waits); ok || !c.Waits() {
