@@ -39,7 +39,7 @@ func (b *Broker) writeTrusted(ctx context.Context, ref locate.PartitionRef, reco
 		limit = math.MaxInt32
 	}
 	stats := record.Stats{Records: int32(len(records)), OldestMs: math.MaxInt64}
-	bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1})
+	bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1, ProducerEpoch: share.MovedEpoch, KeepEpoch: again})
 	for _, r := range records {
 		if !again {
 			r.TimestampMs = nowMs

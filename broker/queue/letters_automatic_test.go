@@ -172,6 +172,19 @@ func TestTrimErasesOnlyTheLettersOfItsRecords(t *testing.T) {
 	})
 }
 
+func TestRedriveFollowsTheLettersThatAnErasureMoves(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		f.failInTurn(retaining)
+		started := redrive{queue: "q", ends: []redriveEnd{{f.automaticLetters("jobs").ID, 3}}}
+		f.deleteJobs(f.ids[0], 1, true)
+		f.runKeeper()
+		f.Store(t, f.ids[0], "later")
+		f.rejectAll()
+		require.Equal(t, redriven{requeued: 2}, f.redriveFrom(started.nextToken()))
+		require.Equal(t, redriven{requeued: 1}, f.redriveFrom(""))
+	})
+}
+
 func TestTrimByTimeKeepsTheLettersOfLaterRecords(t *testing.T) {
 	onLeader(t, func(t *testing.T, f *fixture) {
 		f.Meta.CreateQueue(t, "q", retaining, "jobs")

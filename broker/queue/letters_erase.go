@@ -279,3 +279,25 @@ func (e *eraser) sift(ctx context.Context, helper string, ref locate.PartitionRe
 	}
 	return true, e.s.settleLetters(ctx, helper, lock.GetLock(), streamhousev1.SettleAction_SETTLE_ACTION_REJECT, dropped)
 }
+
+// endOfMovedLetters returns the end of the last batch in [from, to) that an erasure has appended again, or from.
+func (s *Service) endOfMovedLetters(ctx context.Context, partitionID uint64, from, to int64) (end int64, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)
+	defer cancel()
+	for end = from; from < to; {
+		res, err := s.ReadBatches(ctx, share.ReadRequest{PartitionID: partitionID, Offset: from, MaxBytes: countReadBytes})
+		if err != nil {
+			return 0, err
+		}
+		if res.Next <= from {
+			return 0, reason.New(reason.ReplicaNotReady, "the dead letter at offset %d cannot be read yet", from)
+		}
+		for _, b := range res.Batches {
+			if b.ProducerID() < 0 && b.ProducerEpoch() == share.MovedEpoch {
+				end = b.NextOffset()
+			}
+		}
+		from = res.Next
+	}
+	return end, nil
+}

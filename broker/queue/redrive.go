@@ -28,7 +28,7 @@ import (
 // the last two steps, the locks expire and a job is delivered twice, but none is skipped.
 //
 // The redrive is complete when the helper's start offsets have reached the ends that its first request saw. Without those
-// ends, a record that fails again at once would keep it running.
+// ends, a record that fails again at once would keep it running. Only an erasure that moves letters extends an end.
 //
 // A letter whose job cannot be delivered stays locked until the request ends, so that the request reaches the letters behind
 // it. Once only such letters remain, the redrive fails with the cause, and a later one tries them again.
@@ -264,7 +264,14 @@ func (r *redrive) dropFinished(ctx context.Context) error {
 		if p.GetUnavailable() {
 			return reason.New(reason.NoLeader, "partition %d of the dead-letter topic %q is unavailable", p.GetPartition(), p.GetTopic())
 		}
-		if end := min(r.ends[i].offset, p.GetEndOffset()); p.GetStartOffset() < end {
+		end := min(r.ends[i].offset, p.GetEndOffset())
+		if p.GetStartOffset() >= end && fsm.IsLetterTopic(p.GetTopic()) {
+			var err error
+			if end, err = r.s.endOfMovedLetters(ctx, r.ends[i].partitionID, p.GetStartOffset(), p.GetEndOffset()); err != nil {
+				return err
+			}
+		}
+		if p.GetStartOffset() < end {
 			unfinished = append(unfinished, redriveEnd{r.ends[i].partitionID, end})
 		}
 	}

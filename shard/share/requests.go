@@ -19,6 +19,9 @@ const (
 	RedriveEpoch  = math.MaxInt16
 )
 
+// MovedEpoch is like RedriveEpoch, for a batch of automatic letters that an erasure has appended again.
+const MovedEpoch = RedriveEpoch - 1
+
 // MaxHolderBytes limits the name of a holder, which is stored with each of its locks.
 const MaxHolderBytes = 255
 
