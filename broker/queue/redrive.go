@@ -83,10 +83,11 @@ type redrive struct {
 // dead-letter topic and the topics of the jobs, and to write to a topic that gets a copy.
 func (s *Service) Redrive(ctx context.Context, req *streamhousev1.RedriveQueueRequest) (*streamhousev1.RedriveQueueResponse, error) {
 	name := req.GetName()
-	topics, trashed, err := s.findLetters(ctx, name)
+	letters, err := s.findLetters(ctx, name)
 	if err != nil {
 		return nil, err
 	}
+	topics := letters.topics
 	r := redrive{
 		s: s, queue: name, helper: share.RedriveGroup(name), res: &streamhousev1.RedriveQueueResponse{}, ordered: s.Config(name).OrderByKey,
 		seen: make(map[deadletter.Job]bool), copiedKeys: keySet{}, heldKeys: keySet{}, held: make(map[uint64][]*nodev1.LockedRecords),
@@ -103,8 +104,8 @@ func (s *Service) Redrive(ctx context.Context, req *streamhousev1.RedriveQueueRe
 	for _, id := range slices.Sorted(maps.Keys(r.held)) {
 		s.refund(ctx, r.helper, r.held[id]...)
 	}
-	if err == nil && len(r.ends) == 0 && trashed != nil && !r.skip {
-		if err = errInTrash(trashed); len(topics) > 0 { // A token with this end covers nothing more.
+	if err == nil && len(r.ends) == 0 && letters.unreachable != nil && !r.skip {
+		if err = letters.unreachable; len(topics) > 0 { // A token with this end covers nothing more.
 			r.ends = []redriveEnd{{topics[0].PartitionIDs[0], 0}}
 		}
 	}
@@ -131,37 +132,52 @@ func (r *redrive) nextToken() string {
 	return tokensOf(r.queue).encode(kind, numbers...)
 }
 
-// findLetters authorizes a redrive, and returns the topics with the queue's letters. trashed is a deleted topic of the
-// queue whose automatic letters may still wait, or nil.
-func (s *Service) findLetters(ctx context.Context, name string) (topics []*fsm.Topic, trashed *fsm.Topic, err error) {
+// letterSources says where the letters of a queue are.
+type letterSources struct {
+	// topics has those that the caller may read, sorted by name.
+	topics []*fsm.Topic
+	// unreachable says why the redrive cannot cover some letters that may wait elsewhere, or is nil.
+	unreachable error
+}
+
+// findLetters authorizes a redrive, and returns the topics with the queue's letters.
+func (s *Service) findLetters(ctx context.Context, name string) (found letterSources, _ error) {
 	if err := s.mayConsume(ctx, "name", name); err != nil {
-		return nil, nil, err
+		return found, err
 	}
 	if err := s.meta.Barrier(ctx); err != nil {
-		return nil, nil, err
+		return found, err
 	}
 	view, g, err := s.Find(ctx, name)
 	if err != nil {
-		return nil, nil, err
+		return found, err
 	}
-	config := s.Config(name)
+	config, topics, trashed := s.Config(name), groupconfig.LetterTopics(view, g), topicWithTrashedLetters(view, g)
 	if config.DeadLetterTopic != "" {
-		if _, err := s.locator.FindTopic(ctx, access.Read, config.DeadLetterTopic); err != nil {
-			return nil, nil, err
+		named, err := s.locator.FindTopic(ctx, access.Read, config.DeadLetterTopic)
+		if err != nil {
+			return found, err
+		}
+		// The topic may no longer accept letters, and still have some.
+		i, listed := slices.BinarySearchFunc(topics, named.Name, func(t *fsm.Topic, name string) int { return cmp.Compare(t.Name, name) })
+		if !listed && groupconfig.CheckUsable(groupconfig.DeadLetterTopic, named.Name) == nil {
+			topics = slices.Insert(topics, i, named)
 		}
 	}
-	topics, trashed = groupconfig.LetterTopics(view, g), topicWithTrashedLetters(view, g)
 	if len(topics) == 0 && trashed == nil && !config.WritesLetters(view) {
-		return nil, nil, reason.Invalid("name", "queue %.64q has no dead-letter topic; set its config %s", name, groupconfig.DeadLetterTopic)
+		return found, reason.Invalid("name", "queue %.64q has no dead-letter topic; set its config %s", name, groupconfig.DeadLetterTopic)
 	}
-	for _, t := range append(slices.Clip(topics), trashed) {
-		if t != nil && t.Name != config.DeadLetterTopic {
-			if err := s.auth.Authorize(ctx, access.Read, access.Topic(t.Name)); err != nil {
-				return nil, nil, err
-			}
+	for _, t := range topics {
+		if s.auth.Allows(ctx, access.Read, access.Topic(t.Name)) {
+			found.topics = append(found.topics, t)
+		} else if n, known := s.CountLetters(ctx, view, name, t); found.unreachable == nil && (n > 0 || !known) {
+			found.unreachable = s.auth.Authorize(ctx, access.Read, access.Topic(t.Name))
 		}
 	}
-	return topics, trashed, nil
+	if trashed != nil && found.unreachable == nil {
+		found.unreachable = cmp.Or(s.auth.Authorize(ctx, access.Read, access.Topic(trashed.Name)), errInTrash(trashed))
+	}
+	return found, nil
 }
 
 // resume is the inverse of nextToken. An empty token starts a redrive.

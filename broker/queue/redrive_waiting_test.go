@@ -123,3 +123,35 @@ func TestRedriveRunsAJobWithAMalformedDueTimeOnlyOnRequest(t *testing.T) {
 		require.Equal(t, []int64{0}, offsetsOf(f.drain()))
 	})
 }
+
+func TestTopicThatHasNotOptedInIsNotTakenForLetters(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		f.Meta.CreateTopic(t, "dead", 1, nil)
+		f.Meta.CreateQueue(t, "q", withLetters, "jobs")
+		f.runKeeper()
+		require.Equal(t, 1, f.Meta.View().NumShareGroups())
+	})
+}
+
+func TestRedriveNeedsAnEarlierTopicOnlyForItsWaitingLetters(t *testing.T) {
+	remotely(t, func(t *testing.T, f *fixture) {
+		f.createLetterTopic(1, nil)
+		f.Meta.CreateQueue(t, "q", withLetters, "jobs")
+		f.enforce(readQueue, readTopic("jobs"))
+		f.Store(t, f.ids[0], "a")
+		f.rejectAll()
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: "q", Id: 2, UnsetConfig: []string{groupconfig.DeadLetterTopic}}))
+		f.advance(2 * time.Second)
+		f.Store(t, f.ids[0], "b")
+		f.rejectAll()
+		res, err := f.redrivePage("")
+		require.NoError(t, err)
+		require.EqualValues(t, 1, res.GetRequeued())
+		require.ErrorContains(t, errorOf(f.redrivePage(res.GetNextPageToken())), "dead")
+
+		f.grant(readTopic("dead"))
+		require.Equal(t, redriven{requeued: 1}, f.redriveFrom(""))
+		f.revoke(readTopic("dead"))
+		require.Equal(t, redriven{}, f.redriveFrom(""))
+	})
+}

@@ -108,7 +108,7 @@ func TestRetentionKeepsLettersUntilTheirRedrive(t *testing.T) {
 			apply(fsm.NewCommand(&metav1.InitCluster{ClusterId: "C", ClusterName: "c", Shards: 1}))
 			apply(fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevel}))
 			apply(mirrortest.Create(true))
-			apply(mirrortest.AddTopic(c.letters, nil))
+			apply(mirrortest.AddTopic(c.letters, map[string]string{fsm.ConfigDeadLetters: "true"}))
 			for _, object := range []string{"0000000001AAAAAAAAAAAAAAAA", "0000000001BBBBBBBBBBBBBBBB", "0000000001CCCCCCCCCCCCCCCC"} {
 				p, _ := state.View().Partition(1)
 				apply(mirrortest.Commit(object, p, p.NextBase()+10, p.NextBase()+10))

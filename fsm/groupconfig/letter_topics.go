@@ -30,7 +30,8 @@ func LetterTopics(view *fsm.View, g *fsm.ShareGroup) (topics []*fsm.Topic) {
 		})
 	}
 	config := ShareOf(view.GroupConfig(g.Name))
-	if t, ok := view.Topic(config.DeadLetterTopic); ok && checkDeadLetterTopic(t.Name) == nil {
+	// A queue can name any topic, but may hold back its retention only if the topic has opted in.
+	if t, ok := view.Topic(config.DeadLetterTopic); ok && checkDeadLetterTopic(t.Name) == nil && t.EffectiveConfig().DeadLetters {
 		topics = append(topics, t)
 	}
 	if config.AutomaticLetters(view) {
