@@ -276,3 +276,23 @@ func TestLettersOfAnUnknownQueueDoNotExpireWithTheirOriginals(t *testing.T) {
 		require.Equal(t, []string{"a", "b", "c"}, f.readableLetters("jobs"))
 	})
 }
+
+// oneHelper is a cluster with the capacity for a single redrive group.
+type oneHelper struct{ *fixture }
+
+func (o oneHelper) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
+	_, taken := o.Meta.View().ShareGroup(share.RedriveGroup("deleted"))
+	if taken && cmd.GetChangeShareGroup().GetGroup() == share.RedriveGroup("q") {
+		return nil, reason.New(reason.GroupFull, "too many groups")
+	}
+	return o.Meta.Propose(ctx, cmd)
+}
+
+func TestHelperOfADeletedQueueMakesRoomForAnother(t *testing.T) {
+	remotely(t, func(t *testing.T, f *fixture) {
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: share.RedriveGroup("deleted"), Id: 1}))
+		f.cfg.Commands = oneHelper{f}
+		f.failInTurn(nil)
+		require.Equal(t, redriven{requeued: 3}, f.redriveFrom(""))
+	})
+}

@@ -230,10 +230,14 @@ func (s *Service) subscribeHelper(ctx context.Context, helper string, topics ...
 		return view, nil
 	}
 	cmd.Id = rand.Uint64() | 1
-	if _, err := s.cfg.Commands.Propose(ctx, fsm.NewCommand(cmd)); err != nil {
+	_, err := s.cfg.Commands.Propose(ctx, fsm.NewCommand(cmd))
+	if hasReason(err, reason.GroupFull) && s.evictOrphan(ctx) {
+		_, err = s.cfg.Commands.Propose(ctx, fsm.NewCommand(cmd))
+	}
+	if err != nil {
 		return nil, err
 	}
-	err := s.meta.Barrier(ctx)
+	err = s.meta.Barrier(ctx)
 	return s.meta.View(), err
 }
 

@@ -34,6 +34,21 @@ func (s *Service) SweepRedrives(ctx context.Context) {
 	}
 }
 
+// evictOrphan deletes the helper of a deleted queue, and reports whether it has. At worst, a new queue of that name then
+// repeats a redrive, whereas a queue without a helper cannot redrive at all, and stops the erasure of letters.
+func (s *Service) evictOrphan(ctx context.Context) bool {
+	if s.meta.Barrier(ctx) != nil {
+		return false
+	}
+	view := s.meta.View()
+	for g := range view.ShareGroups("") {
+		if isOrphan(view, g) {
+			return s.Change(ctx, view, &metav1.ChangeShareGroup{Group: g.Name, Delete: true}) == nil
+		}
+	}
+	return false
+}
+
 // isOrphan reports whether a share group is the helper of a deleted queue.
 func isOrphan(view *fsm.View, g *fsm.ShareGroup) bool {
 	queue, isHelper := strings.CutSuffix(g.Name, share.RedriveGroup(""))
