@@ -173,6 +173,10 @@ func (s *Service) checkLetterSize(t *fsm.Topic, f *deadletter.Failure, letter *r
 	if size = max(size, payloadBytes(letter)-broker.TrustedOverheadBytes); size <= limit {
 		return nil
 	}
+	if fsm.IsLetterTopic(t.Name) {
+		return fmt.Errorf("the job at offset %d needs %d bytes, but topic %q has a limit of %d; raise the nodes' --max-record-bytes, "+
+			"or name another topic in the queue's config %s", f.Offset, size, t.Name, limit, groupconfig.DeadLetterTopic)
+	}
 	return fmt.Errorf("the job at offset %d needs %d bytes, but the dead-letter topic %q has a limit of %d; raise the lower of its config %s and "+
 		"the nodes' --max-record-bytes, or set the queue's config %s to false for letters without copies",
 		f.Offset, size, t.Name, limit, fsm.ConfigMaxMessageBytes, groupconfig.DeadLetterCopy)

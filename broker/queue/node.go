@@ -50,6 +50,9 @@ func (s *Service) visitRecords(ctx context.Context, ref locate.PartitionRef, off
 					more = visit(i, &r)
 					i++
 				}
+				if !more || i == len(offsets) { // A batch can have many more records than one write has letters.
+					break
+				}
 			}
 		}
 		skipTo(res.Next)

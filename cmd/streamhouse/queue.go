@@ -246,7 +246,8 @@ func undeliveredError(r client.RedriveResult) error {
 		return nil
 	}
 	return fmt.Errorf("%s cannot be delivered, because neither the original nor a copy is left; no later redrive covers the letters; "+
-		"new letters have copies with %s=true", output.Count(r.Deleted, "job"), groupconfig.DeadLetterCopy)
+		"a trim or a lower retention erases copies, and a named topic gets them only with %s=true",
+		output.Count(r.Deleted, "job"), groupconfig.DeadLetterCopy)
 }
 
 // pointToQueue explains the error of "group COMMAND" if the name belongs to a queue.
