@@ -55,7 +55,7 @@ PARALLEL     ?= 4
 DEV_ARGS     ?=
 # Restricts make bench-compare to some parts, separated by |: FixedRates, Everyday, Sustained, Failover, Migration,
 # JetStream, Kafka, Alone, Deployed or Transactions.
-# Those of make bench-release are commit, consume, everyday, fixed-rates, single-records and produce.
+# Those of make bench-release are commit, consume, drain, everyday, failed-jobs, fixed-rates, single-records and produce.
 # Those of make bench-history are Size, Merges, Reads, Recovery, Housekeeping and Deletion.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 # Those of make bench-sick-node are Recovery, Throughput, Stability, Replays and Saturation.

@@ -109,9 +109,9 @@ func (a *agedNode) startAndBackUp(b *testing.B) (ready time.Duration) {
 var heapAllocLine = regexp.MustCompile(`\n# HeapAlloc = (\d+)\n`)
 
 // liveHeapMiB returns the node's whole heap after a garbage collection.
-func (a *agedNode) liveHeapMiB(b *testing.B) float64 {
+func liveHeapMiB(b *testing.B, n *harness.Node) float64 {
 	b.Helper()
-	req, err := http.NewRequestWithContext(b.Context(), http.MethodGet, a.node.URL("/debug/pprof/heap?gc=1&debug=1"), http.NoBody)
+	req, err := http.NewRequestWithContext(b.Context(), http.MethodGet, n.URL("/debug/pprof/heap?gc=1&debug=1"), http.NoBody)
 	require.NoError(b, err)
 	resp, err := http.DefaultClient.Do(req)
 	require.NoError(b, err)
@@ -143,7 +143,7 @@ func measureManifestSize(b *testing.B, partitions int32) {
 		b.Logf("%v are %d segments", age, a.History.Segments())
 		return func() float64 {
 			c.restartSeconds = append(c.restartSeconds, a.startAndBackUp(b).Seconds())
-			c.heapMiB = append(c.heapMiB, a.liveHeapMiB(b))
+			c.heapMiB = append(c.heapMiB, liveHeapMiB(b, a.node))
 			_, backup, err := a.NewestBackup()
 			require.NoError(b, err)
 			c.backupMB = append(c.backupMB, float64(len(backup))/1e6)
@@ -264,7 +264,7 @@ func measureHistoryDeletion(b *testing.B, partitions int32) {
 		a.deleteTopic(b, synthetic.Topic)
 		deletedAt := time.Now()
 		for len(seconds) < 2 || seconds[len(seconds)-1]-seconds[0] < 1.5*grace.Seconds() {
-			peakMiB = max(peakMiB, a.liveHeapMiB(b))
+			peakMiB = max(peakMiB, liveHeapMiB(b, a.node))
 			if n := a.Bucket.DeletedObjects(); n > 0 {
 				seconds, deleted = append(seconds, time.Since(deletedAt).Seconds()), append(deleted, float64(n))
 			}

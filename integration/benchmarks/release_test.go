@@ -61,9 +61,11 @@ func BenchmarkRelease(b *testing.B) {
 		compare("kafka", byKafka, func(b *testing.B, s side) float64 { b.Helper(); return kafkaConsume(b, s.kafka, comparedRecords()) })
 		compare("grpc", byGRPC, func(b *testing.B, s side) float64 { b.Helper(); return consumeRate(b, s.grpc) })
 	})
+	b.Run("drain", func(b *testing.B) { compareDrainWithRelease(b, baseline) })
 	b.Run("everyday", func(b *testing.B) {
 		compareEveryday(b, "baseline: ", startStreamHouse(b, setup{}).warm(b), startStreamHouse(b, setup{binary: baseline}).warm(b))
 	})
+	b.Run("failed-jobs", func(b *testing.B) { compareFailedJobsWithRelease(b, baseline) })
 	b.Run("failover", func(b *testing.B) { compareFailoverWithRelease(b, baseline) })
 	b.Run("fixed-rates", func(b *testing.B) { compareFixedRatesWithRelease(b, baseline) })
 	b.Run("single-records", func(b *testing.B) { compareSingleRecords(b, baseline) })
