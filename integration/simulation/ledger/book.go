@@ -177,7 +177,7 @@ func (b *book) check(end ending) []history.Violation {
 		}
 	}
 	if end.droppedLetters > 0 && b.epoch == 0 { // A recovery may repeat a redrive, whose letters are then gone.
-		b.report(history.Lost, LettersTopic, "the queue reports that %d letters were deleted before their redrive", end.droppedLetters)
+		b.report(history.Lost, Queue, "the queue reports that %d letters were deleted before their redrive", end.droppedLetters)
 	}
 	b.totals.Letters = len(lettered)
 	for _, topic := range []string{GrowingTopic, RecreatedTopic} {
