@@ -89,10 +89,9 @@ func TestFullTrashEvictsLettersOnlyWithTheirTopic(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newLetterMachine(t, FeatureLevelSafeDefaults)
 			m.mustApply(createTopic(3, "other", 1, nil))
-			m.mustApply(commit("small", 0, segment(4, 0, 1)))
-			for i := range 3 {
-				p, _ := m.state.View().Partition(tc.largest)
-				m.mustApply(commit(strconv.Itoa(i), 0, segment(p.ID, p.NextBase(), p.NextBase()+1)))
+			for i, id := range []uint64{4, tc.largest, tc.largest} {
+				p, _ := m.state.View().Partition(id)
+				m.mustApply(commit(strconv.Itoa(i), p.Shard, segment(id, p.NextBase(), p.NextBase()+1)))
 			}
 			m.trash(1)
 			m.trash(3)
@@ -110,7 +109,8 @@ func TestFullTrashEvictsLettersOnlyWithTheirTopic(t *testing.T) {
 func TestTopicThatEvictsItselfLeavesNoLetters(t *testing.T) {
 	m := newLetterMachine(t, FeatureLevelSafeDefaults)
 	m.mustApply(createTopic(3, "wide", MaxTrashedPartitions-1, nil))
-	m.mustApply(commit("large", 0, segment(4, 0, 10)))
+	wide, _ := m.state.View().Partition(4)
+	m.mustApply(commit("large", wide.Shard, segment(4, 0, 10)))
 	m.trash(3)
 	m.trash(1)
 	require.Nil(t, m.letters())

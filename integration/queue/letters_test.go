@@ -33,11 +33,12 @@ func TestOnlyARequestDiscardsAFailedJob(t *testing.T) {
 
 	c.cli("topic", "trim", "jobs", "--partition", "0", "--before", "1", "--execute")
 	awaitStart("__dead.jobs", 3)
-	await(t, "the erased letter counts as a drop", func(context.Context) error {
-		if d := c.describe("jobs").Dropped; d.Deleted != 1 {
-			return fmt.Errorf("the drops are %+v", d)
+	await(t, "the erased letter counts as a drop", func(ctx context.Context) error {
+		q, err := c.admin.DescribeQueue(ctx, "jobs")
+		if err == nil && q.Dropped.Deleted != 1 {
+			return fmt.Errorf("the drops are %+v", q.Dropped)
 		}
-		return nil
+		return err
 	})
 
 	require.NoError(t, c.admin.DeleteTopic(callContext(t), "jobs"))

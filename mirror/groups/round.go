@@ -241,7 +241,7 @@ func (r *round) noteWritten(name string, next *group.Copy) {
 // copies reports whether a mirror is the one that copies a group of its source.
 func copies(view *fsm.View, m *fsm.Mirror, g *sourceGroup, here *group.Mirrored) bool {
 	if g.groupType == typeShare {
-		return view.MaySelectGroup(m, here.Name) && shareObstacle(view, m, here) == ""
+		return maySelect(view, m, here.Name, true) && shareObstacle(view, m, here) == ""
 	}
 	owner := here.MirrorFor(view, m)
 	_, isQueue := view.ShareGroup(here.Name)

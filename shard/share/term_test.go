@@ -9,6 +9,8 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/deadletter"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 func TestDeadRecordsWaitForTheirLetters(t *testing.T) {
@@ -119,6 +121,23 @@ func TestMetricsOfQueueWithoutConsumers(t *testing.T) {
 		require.Equal(t, 8, f.metric("records ready"))
 		require.Equal(t, 64, f.metric("oldest_due_age_seconds"))
 		require.Equal(t, 12, f.metric("dropped_records_total retention"))
+	})
+}
+
+func TestLettersCountAsWaitingUntilARedriveAcceptsThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		queue := f.key.Group
+		f.key.Group = RedriveGroup(queue)
+		f.propose(&metav1.ChangeShareGroup{Group: f.key.Group, Id: 99, Subscribe: []*metav1.ShareOffset{{PartitionId: f.key.PartitionID}}})
+		letterOf := func(name string) record.Record {
+			return record.Record{Headers: []record.Header{{Key: deadletter.HeaderQueue, Value: []byte(name)}}}
+		}
+		f.produce(letterOf("other"), letterOf(queue), letterOf(queue))
+		f.pass(5 * time.Second)
+		require.Equal(t, 2, f.metric("waiting_letters"))
+		f.settle(f.receive("1-2"), Accept)
+		require.Zero(t, f.metric("waiting_letters"))
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -21,7 +22,7 @@ func (l *Ledger) Finish(ctx context.Context, retry func(func(context.Context) er
 	drain := func(ctx context.Context) error { return l.checkDrained(ctx, &end) }
 	readLetters := func(ctx context.Context) error { return l.readLetters(ctx, &end) }
 	// Retention deletes automatic letters right after their redrive.
-	for _, step := range []func(context.Context) error{drain, readLetters, l.Redrive, drain} {
+	for _, step := range []func(context.Context) error{l.emptyTrash, drain, readLetters, l.Redrive, drain} {
 		if err := errors.Join(ctx.Err(), retry(step)); err != nil {
 			return Totals{}, fmt.Errorf("finish queue %s: %w", Queue, err)
 		}
@@ -33,6 +34,20 @@ func (l *Ledger) Finish(ctx context.Context, retry func(func(context.Context) er
 		errs = append(errs, errors.New(v.String()))
 	}
 	return l.totals, errors.Join(errs...)
+}
+
+// emptyTrash permanently deletes the earlier incarnations of RecreatedTopic. A redrive fails while their letters wait
+// for a restore, and a recovery can keep them in the trash for a day.
+func (l *Ledger) emptyTrash(ctx context.Context) error {
+	n := l.anyNode()
+	resp, err := n.ListDeletedTopics(ctx, &streamhousev1.ListDeletedTopicsRequest{Name: RecreatedTopic})
+	for _, t := range resp.GetTopics() {
+		req := &streamhousev1.DeleteTopicPermanentlyRequest{Name: t.GetName(), Id: uuid.UUID(t.GetUuid()).String()}
+		if _, err := n.DeleteTopicPermanently(ctx, req); err != nil {
+			return err
+		}
+	}
+	return err
 }
 
 // checkDrained returns an error unless the queue consumes both topics and has no lag.
