@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -19,8 +20,8 @@ import (
 const (
 	// jobsPerReceive is the default of max.poll.records.
 	jobsPerReceive = 500
-	// tailFillRecords of 1 KiB exceed the default of --tail-bytes.
-	tailFillRecords = 320 << 10
+	// tailFillRecords of 1 KiB are twice the default of --tail-bytes, which the shards share unequally.
+	tailFillRecords = 512 << 10
 )
 
 // defaultQueue is a native queue with default configs, and a topic with the same name.
@@ -140,9 +141,25 @@ func compareFailedJobsWithRelease(b *testing.B, baseline string) {
 	}
 }
 
-// failJobs rejects jobs in a new cluster, and returns the largest growth of a node's heap and the rate. It first fills
-// the cache of the newest records, as any traffic does in time. The letters would otherwise count for the size of that
-// cache, which does not depend on their number.
+// settledHeaps returns the live heap of each node in MiB, without the cache of the bucket. It first fills the tail with
+// other records, because that cache has a fixed size, and would otherwise count for whichever records came last.
+func (q *defaultQueue) settledHeaps(b *testing.B) []float64 {
+	b.Helper()
+	dataset{topicNames(1)[0], systemPartitions, fullOrShort[int64](tailFillRecords, 100)}.load(b, q.addrs)
+	quiesce(b, q.cluster)
+	mib := slices.Repeat([]float64{math.Inf(1)}, len(q.cluster.Nodes))
+	for range fullOrShort(4, 1) { // Further collections empty the pools, and miss the buffers of an upload.
+		sleep(b.Context(), fullOrShort(time.Second, 0))
+		for i, n := range q.cluster.Nodes {
+			m, err := n.Metrics(b.Context())
+			require.NoError(b, err)
+			mib[i] = min(mib[i], liveHeapMiB(b, n)-m.Sum("streamhouse_cache_size_bytes", nil)/(1<<20))
+		}
+	}
+	return mib
+}
+
+// failJobs rejects jobs in a new cluster, and returns the largest growth of a node's heap and the rate.
 func failJobs(b *testing.B, binary string) (grownMiB, rate float64) {
 	b.Helper()
 	q, jobs := newDefaultQueue(b, binary), fullOrShort(1_000_000, 2000)
@@ -152,21 +169,9 @@ func failJobs(b *testing.B, binary string) (grownMiB, rate float64) {
 			n.Kill()
 		}
 	}()
-	dataset{"filler", systemPartitions, fullOrShort[int64](tailFillRecords, 100)}.load(b, q.addrs)
+	before := q.settledHeaps(b)
 	q.write(b, jobs)
-	heaps := func() (mib []float64) {
-		quiesce(b, q.cluster)
-		for _, n := range q.cluster.Nodes {
-			lowest := liveHeapMiB(b, n)
-			for range fullOrShort(3, 0) { // Further collections empty the pools, and miss the buffers of an upload.
-				sleep(b.Context(), time.Second)
-				lowest = min(lowest, liveHeapMiB(b, n))
-			}
-			mib = append(mib, lowest)
-		}
-		return mib
-	}
-	before, start := heaps(), time.Now()
+	start := time.Now()
 	q.drain(b, jobs, streamhousev1.SettleAction_SETTLE_ACTION_REJECT)
 	harness.Eventually(b, 2*time.Minute, "every job has its letter", func(ctx context.Context) error {
 		res, err := q.service(0).DescribeQueue(ctx, &streamhousev1.DescribeQueueRequest{Name: q.queue})
@@ -178,7 +183,7 @@ func failJobs(b *testing.B, binary string) (grownMiB, rate float64) {
 		return err
 	})
 	rate = float64(jobs) / time.Since(start).Seconds()
-	grown := heaps()
+	grown := q.settledHeaps(b)
 	b.Logf("live heaps: %.1f MiB before, and %.1f MiB after %.0f rejects per second", before, grown, rate)
 	for i := range grown {
 		grown[i] -= before[i]
