@@ -66,7 +66,11 @@ func (c *Cluster) writeLetterLocked(q *queue, p *sharePartition, j *job) bool {
 
 // letterTopicsLocked returns the live topics that may have letters of a queue.
 func (c *Cluster) letterTopicsLocked(q *queue) []*topic {
-	topics := slices.DeleteFunc(slices.Clone(q.letterTopics), func(t *topic) bool { return c.topics[t.info.GetName()] != t })
+	topics := slices.DeleteFunc(slices.Clone(q.letterTopics), func(t *topic) bool {
+		jobs, automatic := strings.CutPrefix(t.info.GetName(), letterPrefix)
+		_, consumed := q.topics[c.topics[jobs]]
+		return c.topics[t.info.GetName()] != t || automatic && !consumed
+	})
 	if t, ok := c.topics[q.config.text(configLetterTopic)]; ok && !slices.Contains(topics, t) {
 		topics = append(topics, t)
 	}
