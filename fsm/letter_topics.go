@@ -102,7 +102,7 @@ func (m *mutation) shareLimits(t *Topic) {
 }
 
 // noteLoweredLimits records the time of a change after which a topic deletes its records sooner. A later raise confines
-// that request to the records that are gone by then. A limit on the size needs no record, because the letters get it too.
+// that request to the records that are gone by then. A size limit needs no record, because the letters get it too.
 func (m *mutation) noteLoweredLimits(before, after *Topic, nowMs int64) {
 	from, to := before.EffectiveConfig().RetentionMs, after.EffectiveConfig().RetentionMs
 	letters, ok := m.LetterTopic(after)

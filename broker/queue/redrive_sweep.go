@@ -34,8 +34,8 @@ func (s *Service) SweepRedrives(ctx context.Context) {
 	}
 }
 
-// evictOrphan deletes the helper of a deleted queue, and reports whether it has. At worst, a new queue of that name then
-// repeats a redrive, whereas a queue without a helper cannot redrive at all, and stops the erasure of letters.
+// evictOrphan deletes the helper of a deleted queue, and reports whether it has. At worst, a new queue of that name
+// then repeats a redrive, whereas a queue without a helper cannot redrive at all, and stops the erasure of letters.
 func (s *Service) evictOrphan(ctx context.Context) bool {
 	if s.meta.Barrier(ctx) != nil {
 		return false

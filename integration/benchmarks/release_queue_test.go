@@ -102,7 +102,7 @@ func (q *defaultQueue) settleNext(
 	return n, err
 }
 
-// compareDrainWithRelease compares the rate at which workers accept a backlog, and the CPU time that it costs the nodes.
+// compareDrainWithRelease compares the rate at which workers accept a backlog, and the CPU time of the nodes.
 func compareDrainWithRelease(b *testing.B, baseline string) {
 	b.Helper()
 	jobs := fullOrShort(200_000, 2000)

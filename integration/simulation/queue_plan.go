@@ -86,8 +86,8 @@ func NewQueuePlan(seed uint64) QueuePlan {
 	return p
 }
 
-// addAutomaticLetters makes the queues of half of the runs name no dead-letter topic. Like addLedger, it uses a separate
-// random number generator.
+// addAutomaticLetters makes the queues of half of the runs name no dead-letter topic. Like addLedger, it uses a
+// separate random number generator.
 func (p *QueuePlan) addAutomaticLetters() {
 	automatic := rand.New(rand.NewPCG(p.Seed, 1260)).IntN(2) == 0
 	for i := range p.Queues {
