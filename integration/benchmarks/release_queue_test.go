@@ -32,11 +32,10 @@ type defaultQueue struct {
 	producer *kgo.Client
 }
 
-func newDefaultQueue(b *testing.B, binary string) *defaultQueue {
+func newDefaultQueue(b *testing.B, binary string, codec kgo.CompressionCodec) *defaultQueue {
 	b.Helper()
 	q := &defaultQueue{system: startStreamHouse(b, setup{binary: binary}), queue: topicNames(1)[0]}
-	// A queue with delays must look into the batches, which costs more if they are compressed.
-	q.producer = kafkaClient(b, q.addrs, kgo.DefaultProduceTopic(q.queue), kgo.ProducerBatchCompression(kgo.SnappyCompression()),
+	q.producer = kafkaClient(b, q.addrs, kgo.DefaultProduceTopic(q.queue), kgo.ProducerBatchCompression(codec),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	createKafkaTopic(b, q.producer, q.queue, queuePartitions)
 	_, err := q.service(0).CreateQueue(b.Context(), &streamhousev1.CreateQueueRequest{Name: q.queue, Topics: []string{q.queue}})
@@ -107,7 +106,8 @@ func compareDrainWithRelease(b *testing.B, baseline string) {
 	b.Helper()
 	jobs := fullOrShort(200_000, 2000)
 	side := func(binary string) func() [2]float64 {
-		q := newDefaultQueue(b, binary)
+		// A queue with delays must look into the batches, which costs more if they are compressed.
+		q := newDefaultQueue(b, binary, kgo.SnappyCompression())
 		round := func() [2]float64 {
 			q.write(b, jobs)
 			cpu, start := cpuSeconds(b, q.cluster), time.Now()
@@ -162,7 +162,8 @@ func (q *defaultQueue) settledHeaps(b *testing.B) []float64 {
 // failJobs rejects jobs in a new cluster, and returns the largest growth of a node's heap and the rate.
 func failJobs(b *testing.B, binary string) (grownMiB, rate float64) {
 	b.Helper()
-	q, jobs := newDefaultQueue(b, binary), fullOrShort(1_000_000, 2000)
+	// Compressed jobs would fill the cache of decompressed batches, whether they fail or not.
+	q, jobs := newDefaultQueue(b, binary, kgo.NoCompression()), fullOrShort(1_000_000, 2000)
 	defer func() { // The other side must not share the cores with these nodes.
 		q.producer.Close()
 		for _, n := range q.cluster.Nodes {
