@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -79,6 +80,8 @@ type GroupPartition struct {
 	LogEnd *int64
 	// HighWatermark is the data end. It and Lag are -1 if the partition's leader did not respond.
 	HighWatermark, Lag int64
+	// Expired counts the unread offsets that retention has deleted above LogStart. Lag excludes them.
+	Expired int64
 	// LagSeconds is the age of the oldest unread record, 0 if there is none, or nil if it is unknown.
 	LagSeconds *float64
 	Trend      lag.Trend
@@ -221,7 +224,10 @@ func (a *Groups) groupPartitions(ctx context.Context, g *group.NamedState, offse
 			continue
 		}
 		stored, _ := view.Partition(id)
-		p.id, p.shard, p.LogStart, p.gaps = id, stored.Shard, stored.LogStart, stored.OffsetGaps
+		p.id, p.shard, p.LogStart, p.gaps = id, stored.Shard, stored.LogStart, stored.EmptyOffsets()
+		if p.Committed >= 0 {
+			p.Expired = stored.Expired().Within(p.Committed, math.MaxInt64).Count()
+		}
 		out = append(out, *p)
 	}
 	slices.SortFunc(out, func(x, y GroupPartition) int {

@@ -17,10 +17,11 @@ import (
 )
 
 // queueDefaults replace Kafka's defaults, which would skip existing jobs, deliver aborted ones, run delayed ones early,
-// use up all deliveries during a short outage, and let the jobs of dead letters expire.
+// use up all deliveries during a short outage, and let a backlog and the jobs of dead letters expire.
 var queueDefaults = map[string]string{
 	groupconfig.AutoOffsetReset: "earliest", groupconfig.IsolationLevel: "read_committed", groupconfig.DelayEnable: "true",
 	groupconfig.BackoffMs: "1000", groupconfig.DeliveryLimit: "10", groupconfig.DeadLetterCopy: "true", groupconfig.DeadLetterRetain: "true",
+	groupconfig.BacklogRetain: "true",
 }
 
 // CreateQueue creates a queue. Like a Kafka consumer that creates one by joining, the caller needs only Read, unless it

@@ -98,6 +98,9 @@ type GroupPartition struct {
 	// Lag is the number of records between the committed offset and the high watermark. It is counted from the log
 	// start offset instead if no offset is committed or the committed offset is below the log start offset.
 	Lag int64
+	// Expired is the number of unread offsets that retention has deleted behind a job that waits in a queue. The group
+	// passes them without an error, and Lag excludes them.
+	Expired int64
 	// LagTime is the age of the oldest unread record, or 0 if there is none. It is nil if the cluster does not know the
 	// age, or if its release does not report it.
 	LagTime *time.Duration
@@ -161,7 +164,7 @@ func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
 		gp := GroupPartition{
 			TopicPartition: TopicPartition{p.GetTopic(), p.GetPartition()}, LogStartOffset: p.GetLogStartOffset(),
 			HighWatermark: p.GetHighWatermark(), LogEndOffset: max(p.GetLogEndOffset(), p.GetHighWatermark()),
-			Lag: p.GetLag(), MemberID: p.GetMemberId(),
+			Lag: p.GetLag(), Expired: p.GetExpired(), MemberID: p.GetMemberId(),
 		}
 		if p.LagSeconds != nil {
 			gp.LagTime = new(time.Duration(p.GetLagSeconds() * float64(time.Second)).Round(time.Millisecond))

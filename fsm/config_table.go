@@ -131,7 +131,7 @@ var topicConfigs = []TopicConfig{
 	},
 	{
 		Key: ConfigQueueRetentionMs, Type: LongConfig, Default: strconv.Itoa(defaultQueueRetentionMs), extension: true,
-		Description: "How long after their upload records are retained beyond retention.ms while they wait for a delay, a retry or a redrive. -1 means no limit.",
+		Description: "How long after their upload records are retained beyond retention.ms while they wait in a queue or for a redrive. -1 means no limit.",
 		values:      positiveOrUnlimited,
 	},
 	{

@@ -112,7 +112,7 @@ func (m *mutation) noteLoweredLimits(before, after *Topic, nowMs int64) {
 	case ok && isLowerLimit(from, to) && letters.Erasure.GetLoweredMs() != 0 && len(letters.Erasure.GetRaisedAt()) == 0:
 		starts := make(map[int32]int64)
 		for p := range m.PartitionsOf(after) {
-			starts[p.Number] = p.LogStart
+			starts[p.Number] = max(p.LogStart, p.Expired().End())
 		}
 		m.editErasure(after, func(e *metav1.LetterErasure) { e.RaisedAt = starts })
 	}

@@ -152,6 +152,7 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 	}
 	p := *known
 	p.LogStart = start
+	p.trimExpiry()
 	m.releaseTrimmed(&p, c.GetTimeMs())
 	m.setResized(&p)
 	return nil

@@ -52,6 +52,8 @@ func (m *mutation) mergeRun(c *metav1.MergeSegments, e *metav1.SegmentEntry) met
 	from := known.SegmentIndex(seg.BaseOffset)
 	to := sort.Search(len(known.Segments), func(i int) bool { return known.Segments[i].BaseOffset >= seg.EndOffset })
 	run := known.Segments[from:to]
+	expiredMs, filtered := c.GetExpiredMs()[known.ID]
+	filtered = filtered && known.PendingExpiry().Overlaps(seg.BaseOffset, seg.EndOffset)
 	if len(run) == 1 && run[0] == seg {
 		return metav1.SegmentOutcome_SEGMENT_OUTCOME_ALREADY_COMMITTED
 	}
@@ -60,7 +62,7 @@ func (m *mutation) mergeRun(c *metav1.MergeSegments, e *metav1.SegmentEntry) met
 		// A pass that started before the policy changed must not remove records that the topic now keeps.
 		valid = valid && m.TopicOf(known).compacts()
 	} else {
-		valid = valid && isCopy(run, &seg)
+		valid = valid && (filtered || isCopy(run, &seg))
 	}
 	if !valid {
 		return metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE
@@ -68,6 +70,9 @@ func (m *mutation) mergeRun(c *metav1.MergeSegments, e *metav1.SegmentEntry) met
 	p := *known
 	p.Segments = slices.Concat(known.Segments[:from], []Segment{seg}, known.Segments[to:])
 	p.segmentBytes += int64(seg.SizeBytes) - int64(totalBytes(run))
+	if filtered {
+		p.finishExpiry(&seg, expiredMs)
+	}
 	m.setResized(&p)
 	m.releaseSegments(run, c.GetTimeMs())
 	return metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED

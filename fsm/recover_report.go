@@ -137,7 +137,7 @@ func (rb *rebuild) describe(v *View, t *Topic) RecoveredTopic {
 	for _, id := range t.PartitionIDs {
 		p, _ := v.Partition(id)
 		rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(p)}
-		rp.Compacted = p.CompactedMs > 0 || t.compacts() || slices.ContainsFunc(rb.found[id], func(s *candidate) bool {
+		rp.Compacted = p.CompactedMs > 0 || t.compacts() || p.Expiry != nil || slices.ContainsFunc(rb.found[id], func(s *candidate) bool {
 			return s.records < p.CountOffsets(s.BaseOffset, s.EndOffset)
 		})
 		rp.OffsetGap, rp.Records = max(p.lastGapEnd()-rp.End, 0), p.CountOffsets(rp.LogStart, rp.End)

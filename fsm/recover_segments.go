@@ -59,6 +59,7 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	rb.abandonAtEarlierRecoveries(chosen)
 	rb.releaseTrimmedReferences(p)
 	p.Segments = rb.withPlaceholders(p, chosen)
+	p.repeatExpiry(rb.in.TimeMs)
 
 	gaps := rb.gaps(p)
 	for _, s := range stale {

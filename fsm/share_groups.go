@@ -275,11 +275,12 @@ func (m *mutation) restartSharePartitions(g *ShareGroup, offsets []*metav1.Share
 func (m *mutation) startAt(g *ShareGroup, p *Partition, o *metav1.ShareOffset) {
 	start, _ := g.Start(p)
 	start.Drops = start.Drops.Max(ShareDropsOf(o.GetDrops()))
-	compactedEnd := p.CompactedEnd
+	compactedEnd, gone := p.CompactedEnd, p.Expired()
 	if g.generation(p.topic) != m.shareGeneration { // After a reset, the removed records that were still unsettled count as dropped.
 		compactedEnd = max(start.CompactedEnd, min(compactedEnd, start.Offset))
+		gone = gone.Intersect(start.Settled())
 	}
-	g.starts = g.starts.Set(p.ID, m.restartShare(start, offsetset.Below(o.GetOffset()), compactedEnd))
+	g.starts = g.starts.Set(p.ID, m.restartShare(start, offsetset.Below(o.GetOffset()).Union(gone), compactedEnd))
 }
 
 func (v *View) partitionOf(o *metav1.ShareOffset) (*Partition, *Rejection) {

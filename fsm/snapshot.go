@@ -225,6 +225,7 @@ func (sw *snapshotWriter) partition(p *Partition) {
 		PromotedEndOffset: p.promotedEnd,
 		TrimmedMs:         p.trimmedMs,
 		OffsetGaps:        p.OffsetGaps.Encode(),
+		Expiry:            p.Expiry.proto(),
 	}
 	rest := p.Segments
 	for {

@@ -114,6 +114,8 @@ type Partition struct {
 	// OffsetGaps holds the offsets that recoveries and forced promotions have skipped, here or at a mirror's source.
 	// Only the last gap can be pending; see PendingGapEnd.
 	OffsetGaps offsetset.Set
+	// Expiry is nil unless retention has deleted records above LogStart. Callers must not modify it.
+	Expiry *Expiry
 
 	topic        topicKey // see View.TopicOf
 	epochOffset  int32    // see View.LeaderEpoch

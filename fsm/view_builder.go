@@ -291,6 +291,10 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 	if err != nil {
 		return fmt.Errorf("decode the offset gaps of partition id %d: %w", p.GetPartitionId(), err)
 	}
+	expiry, err := expiryOf(p.GetExpiry())
+	if err != nil {
+		return fmt.Errorf("decode the expired offsets of partition id %d: %w", p.GetPartitionId(), err)
+	}
 	b.lastPartition = &Partition{
 		ID:           p.GetPartitionId(),
 		Shard:        p.GetShard(),
@@ -303,6 +307,7 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 		MovedMs:      p.GetMovedMs(),
 		Pinned:       p.GetPinned(),
 		OffsetGaps:   gaps,
+		Expiry:       expiry,
 		topic:        topicKey(b.intern(string(uuid[:]))),
 		epochOffset:  p.GetEpochOffset(),
 		promotedEnd:  p.GetPromotedEndOffset(),

@@ -177,9 +177,10 @@ func (s *Shard) Read(ctx context.Context, partitionID uint64, offset int64, maxB
 // compactedEnd returns the offset below which a partition must be read from the object store. Compaction rewrites only
 // objects, so the log and the memory of a replica still have the removed records. A consumer that read an old value
 // there could find its tombstone already removed when it continues on another node, and would keep the value forever.
+// Retention likewise removes the records behind a waiting job only from objects.
 func (s *Shard) compactedEnd(partitionID uint64) int64 {
 	if p, ok := s.cfg.Metadata.View().Partition(partitionID); ok {
-		return p.CompactedEnd
+		return p.FilteredEnd()
 	}
 	return 0
 }
@@ -416,7 +417,7 @@ func (s *Shard) FindTime(ctx context.Context, partitionID uint64, timestampMs in
 	}
 	s.fsm.mu.RUnlock()
 	if p, ok := s.cfg.Metadata.View().Partition(partitionID); ok { // skip deleted and compacted records, which stay in the local log
-		offset = max(offset, min(max(p.LogStart, p.CompactedEnd), s.HighWatermark(partitionID)))
+		offset = max(offset, min(max(p.LogStart, p.FilteredEnd()), s.HighWatermark(partitionID)))
 	}
 	for {
 		data, err := s.Read(ctx, partitionID, offset, findTimeReadBytes)

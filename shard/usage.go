@@ -68,7 +68,7 @@ func (s *Shard) Usage(_ context.Context, q UsageQuery) ([]Usage, error) {
 		u.Unstable, u.AfterData = p.next-ends.LastStable, p.next-ends.DataEnd
 		u.RetainedBytes = manifest.SegmentBytes() + u.PendingBytes
 		if !q.PendingOnly {
-			readable := max(manifest.LogStart, manifest.CompactedEnd)
+			readable := max(manifest.LogStart, manifest.FilteredEnd())
 			u.LocalBytes = p.bytesFrom(manifest, max(readable, s.firstLocalOffsetLocked(id)))
 			u.MemoryBytes = s.fsm.local.memoryBytesFrom(id, readable)
 		}

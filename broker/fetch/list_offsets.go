@@ -217,7 +217,7 @@ func (rd *Reader) findStoredTime(ctx context.Context, ref locate.PartitionRef, t
 		rd.watermarks.Raise(ref.Partition.ID, leaderResult.Bounds)
 		return leaderResult.HighWatermark, -1, nil
 	}
-	if start := max(ref.Partition.LogStart, ref.Partition.CompactedEnd); leaderResult.Offset < start {
+	if start := max(ref.Partition.LogStart, ref.Partition.FilteredEnd()); leaderResult.Offset < start {
 		return rd.findTimeFrom(ctx, ref, timestampMs, start, leaderResult.HighWatermark)
 	}
 	return leaderResult.Offset, leaderResult.TimestampMs, nil

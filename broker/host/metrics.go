@@ -233,7 +233,7 @@ func (c *shardsCollector) collectLag(ctx context.Context, ch chan<- prometheus.M
 		}
 		all = append(all, lag.Series{
 			Subscription: lag.Subscription{Group: entry.Group, Topic: topic},
-			Partition:    p.Number, Value: float64(group.Lag(entry.Committed, p.LogStart, hw, p.OffsetGaps)),
+			Partition:    p.Number, Value: float64(group.Lag(entry.Committed, p.LogStart, hw, p.EmptyOffsets())),
 		})
 	}
 	for s, records := range c.lag.Export(ch, all, unknown) {

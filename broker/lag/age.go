@@ -18,7 +18,7 @@ type place struct {
 }
 
 func placeOf(p *fsm.Partition, committed int64) place {
-	at := place{partitionID: p.ID, offset: max(committed, p.LogStart), trimmed: max(committed, 0) < p.LogStart}
+	at := place{partitionID: p.ID, offset: p.Expired().Skip(max(committed, p.LogStart)), trimmed: max(committed, 0) < p.LogStart}
 	if at.offset < p.CompactedEnd {
 		at.compactedMs = p.CompactedMs
 	}

@@ -159,7 +159,8 @@ func (it *item) withoutGaps(offset int64) int64 {
 func (it *item) sample(nowMs int64, ends watermarks) sample {
 	p := it.group.Partitions[it.partition.ID]
 	return sample{
-		nowMs: nowMs, committed: it.withoutGaps(p.Committed), committedMs: p.CommittedMs, lag: it.partition.CountOffsets(it.at.offset, it.end),
+		nowMs: nowMs, committed: it.withoutGaps(p.Committed), committedMs: p.CommittedMs,
+		lag:     it.partition.EmptyOffsets().CountMissing(it.at.offset, it.end),
 		members: it.group.Members, hadMembers: it.group.HadMembers, ends: ends,
 	}
 }

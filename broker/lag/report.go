@@ -83,7 +83,7 @@ func (m *Monitor) summarizeLocked(view *fsm.View, positions *group.Positions, no
 		one := TopicLag{Records: -1, Seconds: -1}
 		if t := g.tracks[id]; t != nil {
 			if p, _ := view.Partition(id); t.end >= 0 {
-				one.Records = p.CountOffsets(t.at.offset, t.end)
+				one.Records = p.EmptyOffsets().CountMissing(t.at.offset, t.end)
 			}
 			if seconds, ok := t.seconds(t.at, nowMs); ok {
 				one.Seconds = seconds

@@ -3,6 +3,7 @@ package queue
 
 import (
 	"context"
+	"math"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -254,6 +256,21 @@ func TestCompactionErasesTheLettersOfReplacedRecords(t *testing.T) {
 		require.Positive(t, dropped)
 		require.Len(t, f.readableLetters("table"), before-int(dropped))
 		require.Equal(t, redriven{requeued: int64(before) - dropped}, f.redriveFrom(""))
+	})
+}
+
+func TestExpiredOriginalIsNotTakenForACompactedOne(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		id := f.CreateCompactedTopic(t, "table")
+		f.Meta.CreateQueue(t, "q", retaining, "table")
+		f.rejectAll()
+		before := f.readableLetters("table")
+		f.Compact(t, id, "a", 1)
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.ExpireRecords{
+			PartitionId: id, Offsets: offsetset.Below(math.MaxInt64).Encode(), ShareGeneration: f.Meta.View().ShareGeneration(),
+		}))
+		f.runKeeper()
+		require.Equal(t, before, f.readableLetters("table"))
 	})
 }
 

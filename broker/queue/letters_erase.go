@@ -146,7 +146,7 @@ func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedR
 			_, exists := e.view.ShareGroup(l.Queue)
 			retains[l.Queue] = !exists || groupconfig.ShareOf(e.view.GroupConfig(l.Queue)).RetainLetters
 		}
-		switch gone := l.Offset < ref.Partition.LogStart; {
+		switch gone := ref.Partition.IsDeleted(l.Offset); {
 		case gone && wasErased(e.letters.Erasure, &l):
 			fates[i] = erased
 		case gone && (!retains[l.Queue] || limitMs != fsm.Unlimited && nowMs-l.WrittenMs > limitMs):
@@ -175,7 +175,7 @@ func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedR
 			return nil, err
 		}
 		// A record that retention has deleted during the read looks like a compacted one.
-		if p, ok := e.s.meta.View().Partition(ref.Partition.ID); !ok || p.LogStart > max(offsets[0], ref.Partition.LogStart) {
+		if p, ok := e.s.meta.View().Partition(ref.Partition.ID); !ok || slices.ContainsFunc(offsets, p.IsDeleted) {
 			return nil, reason.New(reason.ReplicaNotReady, "partition %d of topic %q was trimmed during the erasure", number, e.jobs.Name)
 		}
 	}

@@ -92,7 +92,7 @@ func (k *keeper) round(ctx context.Context) error {
 func (k *keeper) check(ctx context.Context, kept *keptTopic, view *fsm.View, jobs, letters *fsm.Topic) error {
 	var compacted, deleted int64
 	for p := range view.PartitionsOf(jobs) {
-		compacted, deleted = compacted+p.CompactedEnd, deleted+p.LogStart
+		compacted, deleted = compacted+p.CompactedEnd, deleted+p.LogStart+p.Expired().Count()
 	}
 	start := time.Now()
 	if letters.Erasure != kept.erasure || compacted != kept.compacted {

@@ -242,7 +242,7 @@ func (s *Service) findOriginals(ctx context.Context, view *fsm.View, t *fsm.Topi
 		err = s.visitRecords(ctx, ref, offsets, func(i int, stored *record.Record) bool {
 			original := consumedRecord(stored)
 			for _, j := range unread[offsets[i]] {
-				if j.found = stored != nil && isOriginal(view, ref, j, original); j.found {
+				if j.found = stored != nil && !ref.Partition.IsDeleted(j.Offset) && isOriginal(view, ref, j, original); j.found {
 					j.setKey(stored.Key)
 					j.setDueTime(original)
 					j.wasCopied = isCopyFor(j.Queue, stored)

@@ -154,7 +154,7 @@ func (t *Tails) state(shard uint32) (connected bool, outage error) {
 // Recent returns the batches with which a leader has ended a wait at offset, up to maxBytes but at least one. Other
 // readers share them, so the caller must not modify the result.
 func (t *Tails) Recent(p *fsm.Partition, isolation Isolation, offset int64, maxBytes int) (FetchResult, bool) {
-	if offset < p.CompactedEnd { // The records may have been removed since.
+	if offset < p.FilteredEnd() { // The records may have been removed since.
 		return FetchResult{}, false
 	}
 	f, ok := t.recent.Get(tailWait{tailKey{p.ID, isolation == ReadCommitted}, offset})

@@ -27,6 +27,7 @@ const (
 	configLetterCopy    = "errors.deadletterqueue.copy.record.enable"
 	configLetterEnable  = "errors.deadletterqueue.enable"
 	configLetterRetain  = "errors.deadletterqueue.retain.enable"
+	configBacklogRetain = "share.backlog.retain.enable"
 )
 
 // queueConfigs has the default of each config, and either its only other value or the range that can take effect. As in a
@@ -50,6 +51,7 @@ var queueConfigs = map[string]struct {
 	// These configs have no effect here.
 	configIsolation:                         {fallback: "read_uncommitted", other: "read_committed"},
 	configLetterRetain:                      {fallback: "false", other: "true"},
+	configBacklogRetain:                     {fallback: "false", other: "true"},
 	"share.assignor":                        {fallback: "simple", other: "all"},
 	"share.partition.max.record.locks":      {fallback: "2000", floor: 100, min: 100, max: 100_000},
 	"share.partition.max.unsettled.records": {fallback: "250000", floor: 100, min: 100, max: 1_000_000},

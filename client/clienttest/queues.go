@@ -51,7 +51,7 @@ func (n *Node) CreateQueue(_ context.Context, r *streamhousev1.CreateQueueReques
 		name: r.GetName(), topics: make(map[*topic][]*sharePartition), redriven: n.c.redrivenLocked(r.GetName()),
 		config: queueConfig{
 			configStart: "earliest", configIsolation: "read_committed", configDelays: "true", configBackoffMs: "1000", configDeliveryLimit: "10",
-			configLetterCopy: "true", configLetterRetain: "true",
+			configLetterCopy: "true", configLetterRetain: "true", configBacklogRetain: "true",
 		},
 	}
 	if err := n.c.alterLocked(q, &streamhousev1.AlterQueueRequest{SetConfig: r.GetConfig(), AddTopics: r.GetTopics()}); err != nil {

@@ -37,6 +37,7 @@ type Controller struct {
 	levelRaises   chan *Propose // carries feature level raises from executeAll to runLevelRaises
 	janitor       *janitor
 	lastTrimmedID uint64 // id of the last partition that retention trimmed
+	lastExpiredID uint64 // id of the last partition in which records expired behind a waiting one
 	startedAt     time.Time
 	// uploadTimes, tombstoneTimes and deletionTimes belong to the goroutine of retention.
 	uploadTimes, tombstoneTimes partitionTimes

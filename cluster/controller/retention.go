@@ -10,7 +10,6 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/clustertime"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 )
@@ -28,7 +27,7 @@ func retentionInterval(objectGrace time.Duration) time.Duration {
 // due than fit in one round.
 func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs int64, lastID uint64, limit int) []*metav1.TrimPartition {
 	var trims []*metav1.TrimPartition
-	waiting := firstWaitingOffsets(view)
+	waiting := findHolds(view)
 	for t := range view.Topics() {
 		if view.FollowsSourceRetention(t) {
 			continue
@@ -47,56 +46,26 @@ func planRetention(view *fsm.View, uploads *partitionTimes, sealed cuts, nowMs i
 			}
 		}
 	}
-	// The subtraction wraps around, so ids up to and including lastID sort last.
-	order := func(t *metav1.TrimPartition) uint64 { return t.GetPartitionId() - lastID - 1 }
-	slices.SortFunc(trims, func(a, b *metav1.TrimPartition) int { return cmp.Compare(order(a), order(b)) })
-	return trims[:min(len(trims), limit)]
+	return takeTurn(trims, lastID, limit)
 }
 
-// retentionStart returns the offset to which retention trims a partition. waiting is a result of firstWaitingOffsets.
-func retentionStart(
-	p *fsm.Partition, c fsm.EffectiveConfig, waiting map[uint64]int64, uploads *partitionTimes, sealed cuts, nowMs int64,
-) int64 {
+// takeTurn returns up to limit commands, starting with the first partition id above lastID.
+func takeTurn[C interface{ GetPartitionId() uint64 }](commands []C, lastID uint64, limit int) []C {
+	// The subtraction wraps around, so ids up to and including lastID sort last.
+	order := func(c C) uint64 { return c.GetPartitionId() - lastID - 1 }
+	slices.SortFunc(commands, func(a, b C) int { return cmp.Compare(order(a), order(b)) })
+	return commands[:min(len(commands), limit)]
+}
+
+// retentionStart returns the offset to which retention trims a partition.
+func retentionStart(p *fsm.Partition, c fsm.EffectiveConfig, waiting holds, uploads *partitionTimes, sealed cuts, nowMs int64) int64 {
 	start := firstRetainedOffset(p, c, uploads, sealed, nowMs)
-	if first, ok := waiting[p.ID]; ok && first < start {
+	if first, ok := waiting.first(p.ID); ok && first < start {
 		longer := c
 		longer.RetentionMs = c.WaitingRetentionMs()
 		start = max(segmentStart(p, first, sealed), firstRetainedOffset(p, longer, uploads, sealed, nowMs))
 	}
 	return start
-}
-
-// firstWaitingOffsets returns the lowest offset that may wait in a queue or for a redrive, for each partition that has
-// one. Until the leader of a share partition has reported that offset, all of its unsettled records count.
-func firstWaitingOffsets(view *fsm.View) map[uint64]int64 {
-	waiting := make(map[uint64]int64)
-	keep := func(id uint64, first int64) {
-		if other, ok := waiting[id]; !ok || first < other {
-			waiting[id] = first
-		}
-	}
-	for g := range view.ShareGroups("") {
-		config := groupconfig.ShareOf(view.GroupConfig(g.Name))
-		for _, t := range view.ShareTopics(g) {
-			for _, id := range t.PartitionIDs {
-				if start, _ := view.ShareStart(g.Name, id); start.Retains {
-					keep(id, start.RetainFrom)
-				} else if config.Waits() {
-					keep(id, start.Offset)
-				}
-			}
-		}
-		for _, t := range groupconfig.LetterTopics(view, g) {
-			if fsm.IsLetterTopic(t.Name) && !config.RetainLetters {
-				continue
-			}
-			for _, id := range t.PartitionIDs {
-				start, _ := view.ShareStart(g.Name+fsm.RedriveSuffix, id) // All letters wait until that group has the topic.
-				keep(id, start.Offset)
-			}
-		}
-	}
-	return waiting
 }
 
 // segmentStart returns the first offset of the segment that has an offset, because retention trims only whole segments.
@@ -164,20 +133,21 @@ func (c *Controller) applyRetention(ctx context.Context) {
 	c.uploadTimes.Sweep()
 	c.tombstoneTimes.Sweep()
 	c.deletionTimes.Sweep()
-	trims := c.planTrims(ctx, view, now.UnixMilli())
+	trims, records := c.planDeletions(ctx, view, now.UnixMilli())
 	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), &c.tombstoneTimes, now.UnixMilli(), c.cfg.ObjectGrace)
 	topics := expiredTopics(view, &c.deletionTimes, now.UnixMilli())
-	if len(trims)+len(expiries)+len(topics) > 0 && c.cfg.Clock.Differs(ctx) {
+	if len(trims)+len(records)+len(expiries)+len(topics) > 0 && c.cfg.Clock.Differs(ctx) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock differs from the clocks of most other nodes", "time", now.String())
 		return
 	}
 	c.expireTopics(ctx, view, topics, now.UnixMilli())
 	c.trim(ctx, view, trims)
+	c.expireRecords(ctx, records)
 	c.expireTombstones(ctx, view.FeatureLevel(), expiries)
 }
 
-// planTrims plans retention, and reads the pages that it needs for that.
-func (c *Controller) planTrims(ctx context.Context, view *fsm.View, nowMs int64) []*metav1.TrimPartition {
+// planDeletions plans retention, and reads the pages that it needs for that.
+func (c *Controller) planDeletions(ctx context.Context, view *fsm.View, nowMs int64) ([]*metav1.TrimPartition, []*metav1.ExpireRecords) {
 	pagesCtx, cancel := context.WithTimeout(ctx, cutTimeout)
 	defer cancel()
 	for sealed := make(cuts); ; {
@@ -187,7 +157,7 @@ func (c *Controller) planTrims(ctx context.Context, view *fsm.View, nowMs int64)
 			c.cfg.Logger.Warn("failed to read a page for retention; retrying in the next round", "error", err)
 		}
 		if !answered {
-			return trims
+			return trims, planExpiry(view, &c.uploadTimes, sealed, nowMs, c.lastExpiredID, trimsPerRound)
 		}
 	}
 }

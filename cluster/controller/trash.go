@@ -52,19 +52,21 @@ func (c *Controller) expireTopics(ctx context.Context, view *fsm.View, topics []
 // ExpiredOffsets estimates how many offsets retention would delete from a topic now, or right after its restore. It
 // reads no page.
 func ExpiredOffsets(view *fsm.View, t *fsm.Topic, now time.Time) (offsets int64) {
-	config, waiting := t.EffectiveConfig(), firstWaitingOffsets(view)
+	config, waiting := t.EffectiveConfig(), findHolds(view)
 	for g := range view.SuspendedShareGroups(t) {
 		queue := groupconfig.ShareOf(view.GroupConfig(g.Name))
 		for p := range view.PartitionsOf(t) {
 			// After a restore, a queue that retains records retains all of those that it has not settled.
-			start, _ := g.SuspendedStart(p)
-			if first, ok := waiting[p.ID]; (start.Retains || queue.Waits()) && (!ok || start.Offset < first) {
-				waiting[p.ID] = start.Offset
+			if start, _ := g.SuspendedStart(p); start.Retains || queue.Waits() || queue.RetainBacklog {
+				waiting[p.ID] = append(waiting[p.ID], hold{start, start.Offset})
 			}
 		}
 	}
 	for p := range view.PartitionsOf(t) {
-		offsets += p.CountOffsets(p.LogStart, retentionStart(p, config, waiting, &partitionTimes{}, nil, now.UnixMilli()))
+		offsets += p.EmptyOffsets().CountMissing(p.LogStart, retentionStart(p, config, waiting, &partitionTimes{}, nil, now.UnixMilli()))
+		if view.FeatureLevel() >= fsm.FeatureLevelSafeDefaults {
+			offsets += waiting.expiring(p, config, &partitionTimes{}, nil, now.UnixMilli()).Count()
+		}
 	}
 	return offsets
 }

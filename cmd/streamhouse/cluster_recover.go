@@ -462,7 +462,7 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 				t.Topic)
 		}
 		if slices.ContainsFunc(t.Partitions, func(p recoverPartitionJSON) bool { return p.Compacted }) {
-			a.logf("topic %s is compacted; its record counts are upper bounds, because they include the records that compaction removed", t.Topic)
+			a.logf("the record counts of topic %s are upper bounds, because they include the records that compaction or retention removed", t.Topic)
 		}
 		for _, p := range t.Partitions {
 			for _, txn := range p.AbortedTransactions {

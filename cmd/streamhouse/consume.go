@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -121,8 +122,26 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 	return j, nil
 }
 
+// noteGroupPosition prints a note if the group does not exist, or if it will silently pass expired records.
+func (a *app) noteGroupPosition(ctx context.Context, admin *client.Admin, j *consume.Job) {
+	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
+		g, err := admin.DescribeGroup(ctx, j.Group)
+		if errors.Is(err, client.ErrGroupNotFound) {
+			closest := suggest(j.Group, l.list(ctx, groupKind).names)
+			a.logf("%s", missingText(typedName{groupKind, j.Group}, "does not exist yet, so it has no committed offsets", closest))
+		}
+		for _, p := range g.Partitions {
+			if j.FromCommitted && p.Topic == j.Topic && p.Expired > 0 {
+				a.logf("partition %d: retention deleted %s that the group had not read", p.Partition, output.Count(p.Expired, "record"))
+			}
+		}
+	})
+}
+
 func (a *app) consume(ctx context.Context, cl *client.Client, c *consumeFlags, j *consume.Job) error {
-	a.noteIfMissing(ctx, client.NewAdmin(cl), groupKind, j.Group, "does not exist yet, so it has no committed offsets")
+	if j.Group != "" {
+		a.noteGroupPosition(ctx, client.NewAdmin(cl), j)
+	}
 	var decoder lines.Decoder
 	if c.decode {
 		decoder = serde.NewDecoder(client.NewAdmin(cl), c.timeout, c.avroBytes)

@@ -58,6 +58,7 @@ type (
 		LogEnd        int64    `json:"log_end_offset"`
 		Lag           int64    `json:"lag"`
 		LagSeconds    *float64 `json:"lag_seconds"`
+		Expired       int64    `json:"expired,omitzero"`
 		MemberID      string   `json:"member_id"`
 		Metadata      string   `json:"metadata,omitempty"`
 	}
@@ -109,7 +110,8 @@ unread records. LAG SECONDS is the age of the oldest one, or "-" if it is unknow
 
 Transaction markers and uncommitted records at the end of a partition are not lag. If there
 are any, DATA END shows where the lag ends. In JSON, END is log_end_offset, and DATA END is
-high_watermark.`,
+high_watermark. EXPIRED counts the unread records that retention has deleted behind a job that
+waits in a queue.`,
 		Example: `  streamhouse group describe billing
   streamhouse group describe billing -o json | jq .lag`,
 		Args: exactArgs("GROUP"),
@@ -150,7 +152,7 @@ func newGroupJSON(g client.Group) groupJSON {
 	for _, p := range g.Partitions {
 		pj := groupPartitionJSON{
 			Topic: p.Topic, Partition: p.Partition, LogStart: p.LogStartOffset, HighWatermark: p.HighWatermark, LogEnd: p.LogEndOffset,
-			Lag: p.Lag, MemberID: p.MemberID,
+			Lag: p.Lag, Expired: p.Expired, MemberID: p.MemberID,
 		}
 		if p.LagTime != nil {
 			pj.LagSeconds = new(p.LagTime.Seconds())
@@ -234,6 +236,9 @@ func (a *app) writeGroup(g groupJSON) error {
 	}
 	if slices.ContainsFunc(g.Partitions, func(p groupPartitionJSON) bool { return p.HighWatermark != p.LogEnd }) {
 		partitions.AddColumn("DATA END", func(row int) string { return fmt.Sprint(g.Partitions[row].HighWatermark) })
+	}
+	if slices.ContainsFunc(g.Partitions, func(p groupPartitionJSON) bool { return p.Expired > 0 }) {
+		partitions.AddColumn("EXPIRED", func(row int) string { return fmt.Sprint(g.Partitions[row].Expired) })
 	}
 	_, err := fmt.Fprintf(a.stdout, "Group %s is %s in epoch %d, lag %d, coordinated by %s (shard %d)\n\n",
 		groupNameText(g.Group), a.groupStateText(g.State), g.Epoch, g.Lag, a.leaderText(g.Coordinator), g.Shard)

@@ -111,6 +111,7 @@ func (a *app) queueCreate() *cobra.Command {
 		Long: `Create a queue for existing topics. By default, it starts at their first records, locks a
 record for 30 seconds, and holds delayed records back. It retries a record after one second,
 doubles that wait each time, and makes a dead letter of the record after ten deliveries.
+Retention by time keeps its unsettled records for up to the topic's queue.retention.ms.
 
 The letters of topic TOPIC wait in __dead.TOPIC until "queue redrive" delivers them again.
 --dead-letter-topic names another topic, which must have the config

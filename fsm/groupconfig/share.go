@@ -43,6 +43,8 @@ type Share struct {
 	// Delay enables the header that gives a record a due time.
 	Delay      bool
 	OrderByKey bool
+	// RetainBacklog makes retention by time keep all unsettled records, and not only those that wait; see Waits.
+	RetainBacklog bool
 	// DeadLetterTopic is the topic that the group names, if any. It need not pass CheckUsable. CopyRecord adds the key and
 	// the value to the letters in that topic.
 	DeadLetterTopic string
@@ -70,6 +72,7 @@ func ShareOf(config map[string]string) Share {
 		BackoffMax:      max(v.duration(BackoffMaxMs), backoff),
 		Delay:           v.text(DelayEnable) == "true",
 		OrderByKey:      v.text(Ordering) == "key",
+		RetainBacklog:   v.text(BacklogRetain) == "true",
 		DeadLetterTopic: v.text(DeadLetterTopic),
 		CopyRecord:      v.text(DeadLetterCopy) == "true",
 		DropFailed:      v.text(DeadLetterEnable) == "false",

@@ -52,7 +52,7 @@ func TestReleasedValuesStayAccepted(t *testing.T) {
 		AutoOffsetReset: text, DeadLetterTopic: text,
 		IsolationLevel: {"read_committed", "read_uncommitted"}, Assignor: {"simple", "all"}, Ordering: {"none", "key"},
 		RenewEnable: {"true", "false"}, DeadLetterCopy: {"true", "false"}, DelayEnable: {"true", "false"},
-		DeadLetterEnable: {"true", "false"}, DeadLetterRetain: {"true", "false"},
+		DeadLetterEnable: {"true", "false"}, DeadLetterRetain: {"true", "false"}, BacklogRetain: {"true", "false"},
 
 		"consumer.assignment.interval.ms":    {"0", largest},
 		"share.assignment.interval.ms":       {"0", largest},

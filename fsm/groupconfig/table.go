@@ -35,6 +35,8 @@ const (
 	Ordering     = "share.ordering"
 	MaxUnsettled = "share.partition.max.unsettled.records"
 
+	BacklogRetain = "share.backlog.retain.enable"
+
 	DeadLetterEnable = "errors.deadletterqueue.enable"
 	DeadLetterRetain = "errors.deadletterqueue.retain.enable"
 )
@@ -91,6 +93,8 @@ var definitions = map[string]definition{
 	DelayEnable:  {kind: Bool, defaultValue: "false", extension: true},
 	Ordering:     {kind: String, defaultValue: "none", check: oneOf("none", "key"), extension: true},
 	MaxUnsettled: {defaultValue: strconv.Itoa(defaultMaxUnsettled), min: 100, max: maxUnsettled, extension: true},
+
+	BacklogRetain: {kind: Bool, defaultValue: "false", extension: true},
 
 	DeadLetterEnable: {kind: Bool, defaultValue: "true", extension: true},
 	DeadLetterRetain: {kind: Bool, defaultValue: "false", extension: true},

@@ -25,6 +25,8 @@ type LedgerPlan struct {
 	GrowAt, RecreateAt, RedriveAt time.Duration
 	// IdleAt is when the worker stops for longer than the retention.
 	IdleAt time.Duration
+	// RetainsBacklog means that retention must keep all jobs meanwhile.
+	RetainsBacklog bool
 }
 
 const (
@@ -40,6 +42,7 @@ func (p *QueuePlan) addLedger() {
 	p.Ledger = LedgerPlan{
 		Enabled: true, Ordered: r.IntN(4) == 0, GrowAt: sometimes(r, 2, 0, 3*time.Second), RecreateAt: sometimes(r, 2, time.Second, 4*time.Second),
 		RedriveAt: sometimes(r, 3, 2*time.Second, p.Duration), IdleAt: sometimes(r, 4, 0, time.Second),
+		RetainsBacklog: p.Seed%4 == 0,
 	}
 }
 
@@ -49,7 +52,7 @@ func (x *queueRun) createLedger(ctx context.Context) error {
 		return nil
 	}
 	x.ledger = ledger.New(ledger.Config{
-		Conn: x.anyConn, Ordered: x.plan.Ledger.Ordered, Automatic: x.plan.Ledger.Automatic,
+		Conn: x.anyConn, Ordered: x.plan.Ledger.Ordered, Automatic: x.plan.Ledger.Automatic, RetainsBacklog: x.plan.Ledger.RetainsBacklog,
 		// Later jobs wait less, so that they do not prolong the run.
 		Delay: func() time.Duration {
 			return min(outlastRetention, max(x.plan.Duration+time.Second-time.Since(x.started), 200*time.Millisecond))
@@ -80,7 +83,8 @@ func (x *queueRun) feedLedger(ctx context.Context, r *rand.Rand) {
 }
 
 func (x *queueRun) workOnLedger(ctx context.Context, r *rand.Rand) {
-	for ; !x.stopping(ctx); think(ctx, r, 100*time.Millisecond) {
+	for expiries := make(map[uint64]int64); !x.stopping(ctx); think(ctx, r, 100*time.Millisecond) {
+		x.countExpiries(expiries)
 		if idle := time.Since(x.started) - x.plan.Ledger.IdleAt; idle < 0 || idle > outlastRetention {
 			_ = attempt(ctx, x.ledger.Work) // any fault can explain an error
 		}

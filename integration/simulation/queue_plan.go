@@ -108,7 +108,8 @@ func queueConfig(q history.QueueRules) map[string]string {
 	config := map[string]string{
 		groupconfig.LockDurationMs: ms(q.Lock), groupconfig.DeliveryLimit: strconv.Itoa(q.Limit), groupconfig.MaxLocks: strconv.Itoa(maxLocks),
 		groupconfig.DelayEnable:              strconv.FormatBool(q.Delays),
-		groupconfig.ShareHeartbeatIntervalMs: "200", // a new coordinator delays resets by this interval
+		groupconfig.BacklogRetain:            "false", // the ledger covers a retained backlog
+		groupconfig.ShareHeartbeatIntervalMs: "200",   // a new coordinator delays resets by this interval
 	}
 	if config[groupconfig.BackoffMs] = ms(q.Backoff); q.Backoff > 0 {
 		config[groupconfig.BackoffMaxMs] = ms(q.MaxBackoff)

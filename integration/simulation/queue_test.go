@@ -18,6 +18,7 @@ var queueRegressionSeeds = map[uint64]string{
 	39:  "a reset passed over unread records that compaction had removed, without counting them as dropped",
 	51:  "a reset exempted the unread records that compaction had removed from the count of drops",
 	225: "a recovery forgot a topic that was recreated after the backup, so the queue never added it again",
+	20:  "a recovery chose segments without the records that had expired after its backup, so their drops were not counted",
 	136: "a waiting fetch repeated a rejected admission without a pause, for as long as a leader transfer took",
 	407: "a redrive lowered the saved offset right after a reset, and the partition moved before its first step",
 }
@@ -56,6 +57,7 @@ var minQueueCoverage = coverageLimits{
 	{completeLetters, 1},
 	{copiedJobs, 0.3},
 	{oldJobs, 0.1},
+	{expiredRewrites, 0.3},
 	{addedPartitions, 0.08},
 	{recreatedTopics, 0.1},
 }

@@ -51,6 +51,23 @@ func (s Set) Skip(offset int64) int64 {
 	return offset
 }
 
+// Contains reports whether the set has an offset.
+func (s Set) Contains(offset int64) bool { return s.Skip(offset) > offset }
+
+// Overlaps reports whether the set has an offset in [from, to).
+func (s Set) Overlaps(from, to int64) bool {
+	s = s.From(from)
+	return len(s) > 0 && max(s[0].From, from) < to
+}
+
+// End returns the offset after the highest one, or 0 if the set is empty.
+func (s Set) End() int64 {
+	if len(s) == 0 {
+		return 0
+	}
+	return s[len(s)-1].To
+}
+
 // Missing iterates over the ranges in [from, to) that are not in the set.
 func (s Set) Missing(from, to int64) iter.Seq[Range] {
 	return func(yield func(Range) bool) {

@@ -94,6 +94,7 @@ type GroupPartition struct {
 	LogEndOffset    *Offset  `json:"log_end_offset,omitzero" doc:"The offset of the next record or transaction marker, which Kafka calls the high watermark. It is absent if no leader responded."`
 	Lag             *int64   `json:"lag,omitzero" doc:"The number of unread records. It is absent while the partition has no leader."`
 	LagSeconds      *float64 `json:"lag_seconds,omitzero" doc:"The age of the oldest unread record, or 0 if there is none. It is absent if the age is unknown."`
+	Expired         int64    `json:"expired,omitzero" doc:"The number of unread offsets that retention has deleted behind a job that waits in a queue. The lag excludes them."`
 }
 
 // Rebalance is a rebalance of a consumer group.
@@ -205,7 +206,7 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 		out.Partitions = append(out.Partitions, GroupPartition{
 			Trend: newTrend(p.Trend), Topic: p.Topic, Partition: p.Partition, MemberID: p.MemberID,
 			CommittedOffset: unlessNegative(Offset(p.Committed)), LogStartOffset: Offset(p.LogStart), HighWatermark: unlessNegative(Offset(p.LagEnd())),
-			LogEndOffset: (*Offset)(p.LogEnd), Lag: unlessNegative(p.Lag), LagSeconds: p.LagSeconds,
+			LogEndOffset: (*Offset)(p.LogEnd), Lag: unlessNegative(p.Lag), LagSeconds: p.LagSeconds, Expired: p.Expired,
 		})
 	}
 	for _, r := range g.Rebalances {

@@ -36,6 +36,12 @@ type FetchTarget struct {
 	MayEndEmpty bool
 }
 
+// IsStreamHouse reports whether the source is a StreamHouse cluster, judging by the form of its ID.
+func (m *Metadata) IsStreamHouse() bool {
+	_, err := ulid.ParseStrict(m.ClusterID)
+	return err == nil
+}
+
 // FetchTarget finds the source of a mirrored topic's partition. The error wraps ErrOtherTopic if the topic's ID has changed.
 func (m *Metadata) FetchTarget(t *fsm.Topic, partition int32) (FetchTarget, error) {
 	found, want := m.Topics[t.Name], t.Mirror.GetSourceTopicId()
@@ -51,10 +57,9 @@ func (m *Metadata) FetchTarget(t *fsm.Topic, partition int32) (FetchTarget, erro
 	if p.Leader < 0 {
 		return FetchTarget{}, Errorf("partition %d of the source's topic %s has no leader", partition, t.Name)
 	}
-	_, notStreamHouse := ulid.ParseStrict(m.ClusterID)
 	return FetchTarget{
 		TopicPartition: TopicPartition{t.Name, partition}, TopicID: found.ID, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
-		MayEndEmpty: notStreamHouse != nil && t.EffectiveConfig().Compacted,
+		MayEndEmpty: !m.IsStreamHouse() && t.EffectiveConfig().Compacted,
 	}, nil
 }
 

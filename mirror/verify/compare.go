@@ -38,6 +38,8 @@ type Comparison struct {
 	Pages *page.Cache
 	// Compacted means that either side may have removed records.
 	Compacted bool
+	// Queued means that the source may have deleted old records around the jobs that wait in a queue.
+	Queued bool
 	// CheckKeys requires a later record with the key of each record that one side has removed.
 	CheckKeys bool
 	// Enough may be nil. It ends a comparison early, but only after some progress.
@@ -148,6 +150,11 @@ func (r *run) compareBelow(ctx context.Context, end int64) error {
 			return nil
 		}
 		ours, theirs := r.ours.at(r.Next), r.theirs.at(r.Next)
+		if r.hasExpired(ours, theirs) {
+			r.Removed++
+			r.Next++
+			continue
+		}
 		if ours.kind == absent && theirs.kind == committed {
 			removed, err := r.copyMayHaveRemoved(ctx, theirs.Offset)
 			if err != nil {
@@ -165,6 +172,15 @@ func (r *run) compareBelow(ctx context.Context, end int64) error {
 		}
 		r.Next++
 	}
+}
+
+// hasExpired reports whether retention can explain that one side lacks the record at the next offset. The source does
+// not tell which of its records have expired, but it marks those that it has lost with an offset gap.
+func (r *run) hasExpired(ours, theirs entry) bool {
+	if ours.kind == absent {
+		return theirs.kind == committed && r.manifest.Expired().Contains(r.Next)
+	}
+	return r.Queued && ours.kind == committed && theirs.kind == absent && !r.theirs.gaps.Contains(r.Next)
 }
 
 // compare returns the difference between the entries at one offset, or "".

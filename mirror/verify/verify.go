@@ -63,7 +63,7 @@ func Partition(
 	start, confirmed := max(req.GetOffset(), ref.Partition.LogStart), ref.Topic.Mirror.GetSkipTo()[req.GetPartition()]
 	c := Comparison{
 		Source: src, Target: target, FetchBytes: readBytes, Compacted: ref.Topic.EffectiveConfig().Compacted, CheckKeys: true,
-		Pages:  rd.Pages(),
+		Pages: rd.Pages(), Queued: meta.IsStreamHouse() && hasQueue(view, ref.Topic),
 		Enough: func(fetchedBytes int) bool { return fetchedBytes >= requestBytes || time.Since(started) >= requestTime },
 		Silent: func(e *source.SilenceError) Reaction {
 			if e.End == confirmed && time.Since(started) >= confirmedWait {
@@ -94,6 +94,16 @@ func Partition(
 		NextOffset: res.Next, EndOffset: end, Done: done && err == nil,
 		EqualRecords: res.Equal, CompactedRecords: res.Removed, Difference: res.Difference,
 	}, nil
+}
+
+// hasQueue reports whether a queue or its redrives consume a topic.
+func hasQueue(view *fsm.View, t *fsm.Topic) bool {
+	for g := range view.ShareGroups("") {
+		if g.HasTopic(t.UUID) {
+			return true
+		}
+	}
+	return false
 }
 
 // withResponseTime returns a context that ends early enough for a response to reach the caller.

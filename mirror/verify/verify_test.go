@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
 	"github.com/streamhouse/streamhouse/storage/page"
@@ -33,7 +34,10 @@ type pair struct {
 	change   *metav1.ChangeMirror
 	slow     func(context.Context, *sourcetest.Server)
 	uncopied bool
-	timeout  time.Duration
+	// queued adds a queue, and makes the source a StreamHouse cluster. expired is the copy's own expiry.
+	queued  bool
+	expired *fsm.Expiry
+	timeout time.Duration
 }
 
 func numbered(offset int) record.Record {
@@ -57,6 +61,7 @@ func (*pair) Pages() *page.Cache { return nil }
 func (p *pair) ReadTrusted(_ context.Context, ref locate.PartitionRef, offset, _ int64, _ int) (fetch.ReadResult, *fsm.Partition, error) {
 	<-time.After(p.readTime)
 	manifest := *ref.Partition
+	manifest.Expiry = p.expired
 	if manifest.LogStart = p.ours.Start; p.merged {
 		manifest.Segments = []fsm.Segment{{EndOffset: 8, LastUploadMs: 1}}
 	}
@@ -88,12 +93,18 @@ func (p *pair) verify(t *testing.T, req *streamhousev1.VerifyMirrorRequest) (res
 			{PartitionId: topic.PartitionIDs[0], EndOffset: 8, SizeBytes: 1, Mirrored: true},
 		}}))
 	}
+	if p.queued {
+		apply(fsm.NewCommand(&metav1.ChangeShareGroup{Group: "q", Id: 1, Subscribe: []*metav1.ShareOffset{{PartitionId: topic.PartitionIDs[0]}}}))
+	}
 	if p.change != nil {
 		p.change.Name, p.change.Id, p.change.Topics = "m", "id", [][]byte{id[:]}
 		apply(fsm.NewCommand(p.change))
 	}
 	synctest.Test(t, func(t *testing.T) {
 		server := sourcetest.New(t)
+		if p.queued {
+			server.SetClusterID("01ARZ3NDEKTSV4RRFFQ69G5FAV")
+		}
 		logs := sourcetest.NewLogs(server)
 		logs.Create("a", id, 1)
 		logs.Edit("a", func(l *sourcetest.Log) { *l = p.theirs })
@@ -139,6 +150,11 @@ func TestPartition(t *testing.T) {
 		{name: "copy lacks a record", merged: true, change: func(p *pair) { p.ours.Remove(1, 2) }, next: 1, equal: 1, difference: "the copy has no record"},
 		{name: "copy lacks the last record", change: func(p *pair) { p.ours.Truncate(5) }, next: 5, equal: 5, difference: "the copy has no record"},
 		{name: "source lacks a record", change: func(p *pair) { p.theirs.Remove(1, 2) }, next: 1, equal: 1, difference: "the source has no record"},
+		{name: "expired at the source", change: func(p *pair) { p.queued = true; p.theirs.Remove(4, 5) }, next: 8, equal: 5, removed: 1},
+		{name: "expired in the copy", change: func(p *pair) {
+			p.expired = &fsm.Expiry{Offsets: offsetset.Set{{From: 4, To: 5}}}
+			p.ours.Remove(4, 5)
+		}, next: 8, equal: 5, removed: 1},
 		{name: "source is truncated", change: func(p *pair) { p.theirs.Truncate(4) }, next: 4, equal: 4, difference: "its log ends below offset 8"},
 		{name: "aborted record", compacted: true, change: func(p *pair) { p.ours.Write(7, numbered(6)) }, next: 6, equal: 6, difference: "an aborted record"},
 		{name: "both compacted", compacted: true, merged: true, change: func(p *pair) {

@@ -88,7 +88,9 @@ func (k *Keeper) Round(ctx context.Context) (markedObjects int, err error) {
 	}
 	k.marked = 0
 	maps.DeleteFunc(k.failures, func(_ string, f failure) bool { return time.Since(f.retryAt) > maxRetryDelay })
-	for _, step := range []func(context.Context, *fsm.View) error{k.finishTrims, k.release, k.unsealSplit, k.unsealCompacted, k.sealSettled} {
+	for _, step := range []func(context.Context, *fsm.View) error{
+		k.finishTrims, k.unsealExpired, k.release, k.unsealSplit, k.unsealCompacted, k.sealSettled,
+	} {
 		err = cmp.Or(err, step(ctx, k.Metadata.View()))
 	}
 	return k.marked, err

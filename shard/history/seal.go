@@ -77,6 +77,9 @@ func (k *Keeper) settled(view *fsm.View, t *fsm.Topic, p *fsm.Partition, nowMs i
 	mergedEnd := k.cfg.Policy.MergedEnd(t, p)
 	return func(i int) bool {
 		s := &p.Segments[i]
+		if p.PendingExpiry().Overlaps(s.BaseOffset, s.EndOffset) {
+			return false
+		}
 		if s.Sealed() {
 			return !k.waits(s.Object) && view.Sealable(p, i)
 		}

@@ -1,7 +1,7 @@
 // Package merge rewrites uploaded records. It merges small segments, purges deleted records from the objects that they
-// share with live ones, and compacts partitions by key.
+// share with live ones, removes expired records around waiting jobs, and compacts partitions by key.
 //
-// All three are the same job: read runs of adjacent segments of one shard, write them to one new object, and replace the
+// All four are the same job: read runs of adjacent segments of one shard, write them to one new object, and replace the
 // runs in the manifest with one compare-and-swap command. A job keeps no durable state. If a node fails during a job, it
 // leaves at most an unlisted object, which the janitor deletes, and the next plan contains the work that is left. The
 // janitor also deletes the objects that a job has replaced.

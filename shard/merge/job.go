@@ -30,6 +30,8 @@ type Run struct {
 	Inputs []fsm.Segment
 	// promoted is set if the new segment is one level above the inputs.
 	promoted bool
+	// expires is set if the new segment omits the expired records.
+	expires bool
 }
 
 // Offsets returns the offsets that the new segment covers. They exclude the deleted records.

@@ -63,6 +63,9 @@ func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 		if err == nil {
 			out, err = newOutput(ctx, in, job.Runs[i], batches)
 		}
+		if err == nil && job.Runs[i].expires {
+			err = out.removeExpired()
+		}
 		if err != nil {
 			m.failRun(ctx, job, &job.Runs[i], err)
 			continue
@@ -115,6 +118,7 @@ func (m *Merger) store(
 	_, err = upload.Commit(ctx, m.cfg.Metadata, m.log, name, fsm.NewCommand(&metav1.MergeSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: job.Shard, Sources: job.Sources, Segments: obj.Segments,
 		Compacted: job.Reason == Compact, TimeMs: clustertime.Now().UnixMilli(), CheckedIndex: checkedIndex,
+		ExpiredMs: expiryTimes(outputs),
 	}))
 	if err == nil {
 		err = m.cfg.Metadata.Barrier(ctx) // The next plan must see this job's result.

@@ -36,7 +36,7 @@ type Reason uint8
 
 // The reasons for a job.
 const (
-	// Deadline means that an object has held dead bytes for Policy.PurgeWithin.
+	// Deadline means that an object has held dead bytes for Policy.PurgeWithin, or that a segment has expired records.
 	Deadline Reason = iota
 	// DeadBytes means that too many of a shard's bytes are dead.
 	DeadBytes

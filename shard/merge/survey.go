@@ -59,7 +59,8 @@ func (s *Scope) partitions(view *fsm.View) iter.Seq[partition] {
 
 // Backlog describes the work that is due for one reason.
 type Backlog struct {
-	// Items is the number of objects to purge, or of partitions to compact or merge.
+	// Items is the number of objects to purge, or of partitions to compact or merge. A partition with expired records
+	// counts as one object.
 	Items int
 	// SinceMs is when the oldest item became due. It is computed from the metadata, so a restart or a new leader does not
 	// reset it.
@@ -100,7 +101,7 @@ type Shard struct {
 	// The work that is due, most urgent first.
 	overdue, wasteful []*objectUsage
 	compactions       []compaction
-	merges            []Run
+	merges, expiries  []Run
 }
 
 // compaction is a compacted partition and its state.
@@ -161,13 +162,14 @@ func (s *Shard) addCompaction(c compaction) {
 	}
 }
 
-// addPartition counts a partition and finds its merge. It reads only the recent uploads and the unsettled tail.
+// addPartition counts a partition and finds its runs. It reads only the recent uploads and the unsettled tail.
 func (s *Shard) addPartition(p partition, nowMs int64) {
 	if len(p.Segments) == 0 {
 		return
 	}
 	s.partitions = append(s.partitions, p)
 	s.Segments += len(p.Segments)
+	s.findExpiry(p)
 	for _, seg := range slices.Backward(p.Segments) {
 		if firstMs, _ := seg.UploadTimes(); firstMs < nowMs-inflowWindow.Milliseconds() {
 			break
@@ -188,7 +190,9 @@ func (s *Shard) Job(reason Reason) *Job {
 	var runs []Run
 	switch reason {
 	case Deadline:
-		runs = s.purgeRuns(s.overdue)
+		if runs = s.purgeRuns(s.overdue); len(runs) == 0 {
+			runs = s.expiryRuns()
+		}
 	case DeadBytes:
 		if s.isWasteful() {
 			runs = s.purgeRuns(s.wasteful)

@@ -40,6 +40,8 @@ type admission struct {
 	hashes    []uint64
 	unusable  int64
 	compacted offsetset.Set
+	// missing has the unsettled offsets without a record, and foreign those of the letters of other queues.
+	missing, foreign offsetset.Set
 	// lastDueMs is the due time of the last record that was seen, even if it was not admitted.
 	lastDueMs int64
 }
@@ -97,7 +99,10 @@ func (q *queue) admitLocked(a *admission) error {
 		return nil
 	}
 	if a.to > a.from {
-		admit := &metav1.ShareAdmit{FromOffset: a.from, ToOffset: a.to, Records: a.records(), Compacted: a.compacted.Count()}
+		admit := &metav1.ShareAdmit{
+			FromOffset: a.from, ToOffset: a.to, Records: a.records(),
+			Compacted: a.compacted.Without(q.expired()).Count(), Expired: a.missing.Intersect(q.expired()).Count(),
+		}
 		if q.accounts() {
 			admit.UnusableDueTimes = a.unusable
 		}
@@ -154,6 +159,9 @@ func (a *admission) passMissing(to int64) {
 		for r := range a.inherited.Missing(max(a.to, a.compactedFrom), to) {
 			a.compacted.Add(r.From, r.To)
 		}
+		for r := range a.inherited.Missing(a.to, to) {
+			a.missing.Add(r.From, r.To)
+		}
 		a.to = to
 	}
 }
@@ -207,6 +215,9 @@ func (a *admission) addRecord(r *record.Record, s status, redriven bool) {
 	a.passMissing(r.Offset)
 	if a.inherited.Skip(r.Offset) > r.Offset || a.isForAnotherQueue(r, redriven) {
 		a.to = r.Offset + 1
+		if a.lettersOf != "" {
+			a.foreign.Add(r.Offset, a.to)
+		}
 		return
 	}
 	usable := true

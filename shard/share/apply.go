@@ -45,6 +45,7 @@ func (p *partition) apply(st *metav1.ShareStep) (*result, error) {
 	case *metav1.ShareStep_Admit:
 		p.insertRecords(op.Admit.GetRecords())
 		p.next, res.events[eventCompaction] = op.Admit.GetToOffset(), op.Admit.GetCompacted()
+		res.events[eventRetention] = op.Admit.GetExpired()
 		p.drops.UnusableDueTimes += op.Admit.GetUnusableDueTimes()
 	case *metav1.ShareStep_Acquire:
 		p.acquire(op.Acquire, st.GetTimeMs(), res)

@@ -63,6 +63,7 @@ type world struct {
 	afterLetters                                        func()
 	beforeRead                                          func(offset int64)
 	proposeErr                                          error
+	proposeEndsStaleView                                bool
 
 	entries, reads, readBytes int
 	letters                   []Letter
@@ -176,6 +177,9 @@ func (w *world) Propose(_ context.Context, cmd *metav1.Command) (*metav1.Result,
 	defer w.mu.Unlock()
 	if w.proposeErr != nil {
 		return nil, w.proposeErr
+	}
+	if w.proposeEndsStaleView {
+		w.staleView = nil
 	}
 	res, err := w.meta.Apply(w.meta.View().Index()+1, cmd)
 	if r := res.GetRejection(); r != nil {

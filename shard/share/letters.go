@@ -9,6 +9,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
@@ -58,8 +59,10 @@ func (q *queue) discardUnstorableLocked() error {
 		return nil
 	}
 	var deleted offsetSet
-	for _, c := range q.draft.inState(Dead, 0, q.logStart) {
-		deleted.add(c)
+	for _, r := range offsetset.Below(q.logStart).Union(q.expired()) {
+		for _, c := range q.draft.inState(Dead, r.From, r.To) {
+			deleted.add(c)
+		}
 	}
 	return q.discardLocked(causeLetterIncomplete, deleted)
 }

@@ -248,6 +248,11 @@ func (pl *plan) discardMissingLocked(r *reading) error {
 		at = b.NextOffset()
 	}
 	pl.draft.collectWaiting(&removed, at, r.end, nil)
+	if expired := pl.queue.expired(); len(removed) > 0 && len(expired) > 0 { // The next step skips what this one has settled.
+		if err := pl.queue.discardLocked(causeRetention, pl.draft.waitingIn(removed.ranges().Intersect(expired))); err != nil {
+			return err
+		}
+	}
 	return cmp.Or(pl.queue.discardLocked(causeCompaction, removed), pl.queue.discardLocked(causeInvisible, invisible))
 }
 

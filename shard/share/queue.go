@@ -81,6 +81,8 @@ type draft struct {
 	head     head
 	survey   survey
 	cache    settledCache
+	// expiry is the last one whose records were discarded.
+	expiry *fsm.Expiry
 }
 
 // accounts reports whether steps and saves may use what fsm.FeatureLevelQueueAccounting has added.
@@ -275,7 +277,12 @@ func (q *queue) capacityLocked() int {
 }
 
 // discardDeletedLocked settles the records that retention has deleted before they were delivered.
-func (q *queue) discardDeletedLocked() error { return q.discardLostLocked(0, q.logStart) }
+func (q *queue) discardDeletedLocked() error {
+	if err := q.discardLostLocked(0, q.logStart); err != nil {
+		return err
+	}
+	return q.discardExpiredLocked()
+}
 
 // discardLostLocked settles the offsets in [from, to), and counts them as deleted. from must not be above the next offset.
 func (q *queue) discardLostLocked(from, to int64) error {

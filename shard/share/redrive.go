@@ -64,11 +64,12 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64, keyHashe
 	var lowered progress
 	err = q.do(func() error {
 		d, lowered = q.draft, q.progressLocked()
+		deletedEnd := q.deletedEnd(offsets)
 		for _, offset := range offsets {
 			switch {
 			case offset < 0 || offset >= q.highWatermark:
 				counts.Unknown++
-			case offset < q.logStart:
+			case offset < deletedEnd:
 				counts.Deleted++
 			default:
 				stored, lowered.retainFrom = append(stored, offset), min(lowered.retainFrom, offset)
@@ -88,7 +89,7 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64, keyHashe
 	}
 	var c *commit
 	err = q.doWith(d, func() (err error) {
-		if slices.Min(stored) < q.logStart { // A trim has overtaken the save. The retry counts the record as deleted.
+		if slices.Min(stored) < q.deletedEnd(stored) { // Retention has overtaken the save. The retry counts the record as deleted.
 			return errStaleStep
 		}
 		c, err = q.requeueLocked(stored, keyHashes)

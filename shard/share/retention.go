@@ -8,11 +8,14 @@ import (
 // queue. The controller learns of it only with the next save, so it also covers the records that may come to wait before then:
 // those that have been due for less than retention.ms, and those that do not exist yet.
 //
-// A backlog that nobody works on expires as in Kafka, so that a forgotten queue does not keep its topic from shrinking.
+// Unless the queue retains its backlog, one that nobody works on expires as in Kafka.
 func (q *queue) retainFromLocked() (offset int64, ok bool) {
 	c, start := &q.config, q.inherited.Skip(q.draft.next)
 	if q.draft.unsettled > 0 {
 		start = q.draft.start()
+	}
+	if c.RetainBacklog {
+		return start, true
 	}
 	// Any record may have waited for an earlier one with its key, or in the cluster that this one has replaced.
 	if c.OrderByKey && (c.Delay || c.Backoff > 0 || q.hasBlockedLocked()) || start < q.saved.InheritedEnd && (c.Waits() || q.saved.Retains) {

@@ -60,6 +60,9 @@ type settledCache struct {
 func (q *queue) settledLocked() *settledOffsets {
 	d := q.draft
 	c, inherited := &d.cache, q.inherited.From(d.next)
+	if len(d.survey.foreign) > 0 {
+		inherited = inherited.Union(d.survey.foreign.From(d.next))
+	}
 	if c.settled == nil || c.sequence != d.sequence || !slices.Equal(c.inherited, inherited) {
 		var unsettled offsetSet
 		for pg := range d.pagesIn(d.order, 0, d.next) {

@@ -19,14 +19,17 @@ type survey struct {
 	*partition
 
 	rules admissionRules
-	// compacted has the offsets that their admission will count as dropped by compaction.
+	// compacted has the offsets that their admission will count as dropped by compaction or retention.
 	compacted offsetset.Set
+	// foreign has the letters of other queues that a redrive group will pass.
+	foreign offsetset.Set
 }
 
 // needsSurveyLocked reports whether an unread offset may be something else than a ready record.
 func (q *queue) needsSurveyLocked() bool {
 	p := q.manifest
-	return q.config.Delay || q.config.OrderByKey || p != nil && (p.HasTransactions() || p.CompactedEnd > q.draft.next)
+	return q.config.Delay || q.config.OrderByKey || p != nil && (p.HasTransactions() || p.FilteredEnd() > q.draft.next) ||
+		q.holdsOldLettersLocked()
 }
 
 func (q *queue) resetSurveyLocked() {
@@ -49,7 +52,7 @@ func (q *queue) currentSurveyLocked() *survey {
 		sv.settle(chunk{pg.number, pg.unsettled}.within(0, from))
 	}
 	q.term.surveyed.Add(int64(sv.unsettled - before))
-	sv.compacted = sv.compacted.From(from)
+	sv.compacted, sv.foreign = sv.compacted.From(from), sv.foreign.From(from)
 	sv.reindex(q.nowMs)
 	return sv
 }
@@ -99,8 +102,11 @@ func (q *queue) extendSurvey(ctx context.Context) (done bool, err error) {
 		}
 		before := sv.unsettled
 		sv.insertRecords(a.records())
-		for _, r := range a.compacted {
+		for _, r := range a.compacted.Union(a.missing.Intersect(q.expired())) {
 			sv.compacted.Add(r.From, r.To)
+		}
+		for _, r := range a.foreign {
+			sv.foreign.Add(r.From, r.To)
 		}
 		sv.next = a.to
 		q.term.surveyed.Add(int64(sv.unsettled - before))

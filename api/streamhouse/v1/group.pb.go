@@ -1351,7 +1351,9 @@ type GroupPartition struct {
 	LagSeconds *float64 `protobuf:"fixed64,9,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
 	// The offset of the next record or transaction marker. It is absent if the partition's leader did not report it in
 	// time, and in the responses of older releases.
-	LogEndOffset  *int64 `protobuf:"varint,10,opt,name=log_end_offset,json=logEndOffset,proto3,oneof" json:"log_end_offset,omitempty"`
+	LogEndOffset *int64 `protobuf:"varint,10,opt,name=log_end_offset,json=logEndOffset,proto3,oneof" json:"log_end_offset,omitempty"`
+	// The number of unread offsets that retention has deleted behind a record that a queue keeps. The lag excludes them.
+	Expired       int64 `protobuf:"varint,11,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1452,6 +1454,13 @@ func (x *GroupPartition) GetLagSeconds() float64 {
 func (x *GroupPartition) GetLogEndOffset() int64 {
 	if x != nil && x.LogEndOffset != nil {
 		return *x.LogEndOffset
+	}
+	return 0
+}
+
+func (x *GroupPartition) GetExpired() int64 {
+	if x != nil {
+		return x.Expired
 	}
 	return 0
 }
@@ -1634,7 +1643,7 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\brevoking\x18\b \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\brevoking\x12\x12\n" +
 	"\x04away\x18\t \x01(\bR\x04away\x12\x1a\n" +
 	"\bprotocol\x18\n" +
-	" \x01(\tR\bprotocol\"\xff\x02\n" +
+	" \x01(\tR\bprotocol\"\x99\x03\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12)\n" +
@@ -1647,7 +1656,8 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\vlag_seconds\x18\t \x01(\x01H\x00R\n" +
 	"lagSeconds\x88\x01\x01\x12)\n" +
 	"\x0elog_end_offset\x18\n" +
-	" \x01(\x03H\x01R\flogEndOffset\x88\x01\x01B\x0e\n" +
+	" \x01(\x03H\x01R\flogEndOffset\x88\x01\x01\x12\x18\n" +
+	"\aexpired\x18\v \x01(\x03R\aexpiredB\x0e\n" +
 	"\f_lag_secondsB\x11\n" +
 	"\x0f_log_end_offset\"*\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +

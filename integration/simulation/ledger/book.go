@@ -30,7 +30,8 @@ type job struct {
 	// acknowledged is set if the writer got the offset, and no recovery has lost the record since.
 	acknowledged bool
 	offset       int64
-	// waits is set if the job was stored before its due time. retrying is set if it was released in this recovery epoch.
+	// waits is set if the job was stored before its due time, or in a retained backlog.
+	// retrying is set if it was released in this recovery epoch.
 	waits, retrying bool
 	// expired is set if the job may have outlived the retention as a backlog before its first delivery. Retention may then be
 	// deleting it already, and a release comes too late to keep it.

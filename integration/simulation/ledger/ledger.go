@@ -50,7 +50,9 @@ type Config struct {
 	Ordered bool
 	// Automatic replaces LettersTopic with the automatic dead-letter topics, which have the short retention too.
 	Automatic bool
-	Logf      func(format string, args ...any)
+	// RetainsBacklog means that retention must keep all unsettled jobs, and not only those that wait.
+	RetainsBacklog bool
+	Logf           func(format string, args ...any)
 }
 
 // Ledger has the operations of a writer, a worker and an operator, and records their results. Each operation makes one attempt.
@@ -118,6 +120,7 @@ func (l *Ledger) Create(ctx context.Context) error {
 	if !l.cfg.Automatic {
 		config[groupconfig.DeadLetterTopic], config[groupconfig.DeadLetterCopy] = LettersTopic, "true"
 	}
+	config[groupconfig.BacklogRetain] = strconv.FormatBool(l.cfg.RetainsBacklog)
 	if l.cfg.Ordered {
 		config[groupconfig.Ordering] = "key"
 	}
@@ -186,7 +189,7 @@ func (l *Ledger) write(ctx context.Context, topic string, random int, batch []*j
 	l.update(func() {
 		for i, j := range batch {
 			j.acknowledged, j.offset = true, resp.GetBatches()[0].GetBaseOffset()+int64(i)
-			j.waits = j.waits || j.due.After(time.Now().Add(time.Millisecond))
+			j.waits = j.waits || l.cfg.RetainsBacklog || j.due.After(time.Now().Add(time.Millisecond))
 		}
 	})
 	return nil

@@ -124,6 +124,7 @@ func (w *Workload) Create(ctx context.Context) error {
 		}
 	}
 	config := map[string]string{groupconfig.LockDurationMs: "1000", groupconfig.DeliveryLimit: "1000", groupconfig.BackoffMs: "0"}
+	config[groupconfig.BacklogRetain] = "false" // Retention must also trim the partitions that the worker has not drained.
 	if w.cfg.Transactions {
 		config[groupconfig.IsolationLevel] = "read_committed"
 	}

@@ -139,6 +139,7 @@ type Command struct {
 	//	*Command_UnsealSegments
 	//	*Command_DiscardReference
 	//	*Command_UndeleteTopic
+	//	*Command_ExpireRecords
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -595,6 +596,15 @@ func (x *Command) GetUndeleteTopic() *UndeleteTopic {
 	return nil
 }
 
+func (x *Command) GetExpireRecords() *ExpireRecords {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ExpireRecords); ok {
+			return x.ExpireRecords
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -783,6 +793,10 @@ type Command_UndeleteTopic struct {
 	UndeleteTopic *UndeleteTopic `protobuf:"bytes,49,opt,name=undelete_topic,json=undeleteTopic,proto3,oneof"`
 }
 
+type Command_ExpireRecords struct {
+	ExpireRecords *ExpireRecords `protobuf:"bytes,50,opt,name=expire_records,json=expireRecords,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -874,6 +888,8 @@ func (*Command_UnsealSegments) isCommand_Command() {}
 func (*Command_DiscardReference) isCommand_Command() {}
 
 func (*Command_UndeleteTopic) isCommand_Command() {}
+
+func (*Command_ExpireRecords) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -2109,7 +2125,10 @@ type MergeSegments struct {
 	TimeMs    int64 `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// A metadata index up to which the new object was never marked for deletion. From feature level 18, the command is
 	// rejected if that is below the commit floor.
-	CheckedIndex  uint64 `protobuf:"varint,8,opt,name=checked_index,json=checkedIndex,proto3" json:"checked_index,omitempty"`
+	CheckedIndex uint64 `protobuf:"varint,8,opt,name=checked_index,json=checkedIndex,proto3" json:"checked_index,omitempty"`
+	// The partitions from whose runs the expired records were removed, each with the time of the last expiry that the merge
+	// has seen. It requires feature level 20.
+	ExpiredMs     map[uint64]int64 `protobuf:"bytes,9,rep,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2200,6 +2219,85 @@ func (x *MergeSegments) GetCheckedIndex() uint64 {
 	return 0
 }
 
+func (x *MergeSegments) GetExpiredMs() map[uint64]int64 {
+	if x != nil {
+		return x.ExpiredMs
+	}
+	return nil
+}
+
+// ExpireRecords deletes records behind one that a queue keeps, which a trim cannot reach. It omits those that a queue has
+// come to need since it was planned. It requires feature level 20.
+type ExpireRecords struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// The offsets, in the encoding of package offsetset.
+	Offsets []byte `protobuf:"bytes,2,opt,name=offsets,proto3" json:"offsets,omitempty"`
+	// The last generation of share partitions that the proposer has seen.
+	ShareGeneration uint64 `protobuf:"varint,3,opt,name=share_generation,json=shareGeneration,proto3" json:"share_generation,omitempty"`
+	TimeMs          int64  `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ExpireRecords) Reset() {
+	*x = ExpireRecords{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireRecords) ProtoMessage() {}
+
+func (x *ExpireRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireRecords.ProtoReflect.Descriptor instead.
+func (*ExpireRecords) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ExpireRecords) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *ExpireRecords) GetOffsets() []byte {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *ExpireRecords) GetShareGeneration() uint64 {
+	if x != nil {
+		return x.ShareGeneration
+	}
+	return 0
+}
+
+func (x *ExpireRecords) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 // NoteCompaction records that a compaction pass has finished, so that each key has at most one record below end_offset.
 // It requires feature level 9.
 type NoteCompaction struct {
@@ -2217,7 +2315,7 @@ type NoteCompaction struct {
 
 func (x *NoteCompaction) Reset() {
 	*x = NoteCompaction{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2327,7 @@ func (x *NoteCompaction) String() string {
 func (*NoteCompaction) ProtoMessage() {}
 
 func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2340,7 @@ func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteCompaction.ProtoReflect.Descriptor instead.
 func (*NoteCompaction) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NoteCompaction) GetPartitionId() uint64 {
@@ -2292,7 +2390,7 @@ type ExpireTombstones struct {
 
 func (x *ExpireTombstones) Reset() {
 	*x = ExpireTombstones{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2402,7 @@ func (x *ExpireTombstones) String() string {
 func (*ExpireTombstones) ProtoMessage() {}
 
 func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2415,7 @@ func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireTombstones.ProtoReflect.Descriptor instead.
 func (*ExpireTombstones) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExpireTombstones) GetPartitionId() uint64 {
@@ -2354,7 +2452,7 @@ type TrimPartition struct {
 
 func (x *TrimPartition) Reset() {
 	*x = TrimPartition{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2464,7 @@ func (x *TrimPartition) String() string {
 func (*TrimPartition) ProtoMessage() {}
 
 func (x *TrimPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2477,7 @@ func (x *TrimPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimPartition.ProtoReflect.Descriptor instead.
 func (*TrimPartition) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TrimPartition) GetPartitionId() uint64 {
@@ -2440,7 +2538,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2550,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2563,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DropObjects) GetObjects() []string {
@@ -2499,7 +2597,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2609,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2622,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ForgetObjects) GetObjects() []string {
@@ -2544,7 +2642,7 @@ type BeginBackup struct {
 
 func (x *BeginBackup) Reset() {
 	*x = BeginBackup{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2654,7 @@ func (x *BeginBackup) String() string {
 func (*BeginBackup) ProtoMessage() {}
 
 func (x *BeginBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2667,7 @@ func (x *BeginBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBackup.ProtoReflect.Descriptor instead.
 func (*BeginBackup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 // AllocateProducerIDs reserves a block of producer IDs.
@@ -2582,7 +2680,7 @@ type AllocateProducerIDs struct {
 
 func (x *AllocateProducerIDs) Reset() {
 	*x = AllocateProducerIDs{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2692,7 @@ func (x *AllocateProducerIDs) String() string {
 func (*AllocateProducerIDs) ProtoMessage() {}
 
 func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2705,7 @@ func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIDs.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIDs) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AllocateProducerIDs) GetCount() uint32 {
@@ -2634,7 +2732,7 @@ type AlterGroupConfig struct {
 
 func (x *AlterGroupConfig) Reset() {
 	*x = AlterGroupConfig{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2744,7 @@ func (x *AlterGroupConfig) String() string {
 func (*AlterGroupConfig) ProtoMessage() {}
 
 func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2757,7 @@ func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterGroupConfig.ProtoReflect.Descriptor instead.
 func (*AlterGroupConfig) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AlterGroupConfig) GetGroup() string {
@@ -2709,7 +2807,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2721,7 +2819,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2734,7 +2832,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2777,7 +2875,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2789,7 +2887,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2802,7 +2900,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Result) GetRejection() *Rejection {
@@ -2882,7 +2980,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +2992,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3005,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Rejection) GetReason() int32 {
@@ -2935,7 +3033,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xaa\x1b\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xf7\x1b\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2992,7 +3090,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\rseal_segments\x18. \x01(\v2!.streamhouse.meta.v1.SealSegmentsH\x00R\fsealSegments\x12N\n" +
 	"\x0funseal_segments\x18/ \x01(\v2#.streamhouse.meta.v1.UnsealSegmentsH\x00R\x0eunsealSegments\x12T\n" +
 	"\x11discard_reference\x180 \x01(\v2%.streamhouse.meta.v1.DiscardReferenceH\x00R\x10discardReference\x12K\n" +
-	"\x0eundelete_topic\x181 \x01(\v2\".streamhouse.meta.v1.UndeleteTopicH\x00R\rundeleteTopicB\t\n" +
+	"\x0eundelete_topic\x181 \x01(\v2\".streamhouse.meta.v1.UndeleteTopicH\x00R\rundeleteTopic\x12K\n" +
+	"\x0eexpire_records\x182 \x01(\v2\".streamhouse.meta.v1.ExpireRecordsH\x00R\rexpireRecordsB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -3119,7 +3218,7 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x11replacement_bytes\x18\x03 \x01(\x04R\x10replacementBytes\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\rR\x05shard\x12=\n" +
 	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\x12#\n" +
-	"\rchecked_index\x18\x06 \x01(\x04R\fcheckedIndex\"\x95\x02\n" +
+	"\rchecked_index\x18\x06 \x01(\x04R\fcheckedIndex\"\xa5\x03\n" +
 	"\rMergeSegments\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
 	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12\x14\n" +
@@ -3128,7 +3227,17 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\x12\x1c\n" +
 	"\tcompacted\x18\x06 \x01(\bR\tcompacted\x12\x17\n" +
 	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x12#\n" +
-	"\rchecked_index\x18\b \x01(\x04R\fcheckedIndex\"\xd7\x01\n" +
+	"\rchecked_index\x18\b \x01(\x04R\fcheckedIndex\x12P\n" +
+	"\n" +
+	"expired_ms\x18\t \x03(\v21.streamhouse.meta.v1.MergeSegments.ExpiredMsEntryR\texpiredMs\x1a<\n" +
+	"\x0eExpiredMsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x90\x01\n" +
+	"\rExpireRecords\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x18\n" +
+	"\aoffsets\x18\x02 \x01(\fR\aoffsets\x12)\n" +
+	"\x10share_generation\x18\x03 \x01(\x04R\x0fshareGeneration\x12\x17\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xd7\x01\n" +
 	"\x0eNoteCompaction\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1d\n" +
 	"\n" +
@@ -3205,7 +3314,7 @@ func file_streamhouse_meta_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(SegmentOutcome)(0),         // 0: streamhouse.meta.v1.SegmentOutcome
 	(*Command)(nil),             // 1: streamhouse.meta.v1.Command
@@ -3226,47 +3335,49 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*CommitSegments)(nil),      // 16: streamhouse.meta.v1.CommitSegments
 	(*ReplaceSegments)(nil),     // 17: streamhouse.meta.v1.ReplaceSegments
 	(*MergeSegments)(nil),       // 18: streamhouse.meta.v1.MergeSegments
-	(*NoteCompaction)(nil),      // 19: streamhouse.meta.v1.NoteCompaction
-	(*ExpireTombstones)(nil),    // 20: streamhouse.meta.v1.ExpireTombstones
-	(*TrimPartition)(nil),       // 21: streamhouse.meta.v1.TrimPartition
-	(*DropObjects)(nil),         // 22: streamhouse.meta.v1.DropObjects
-	(*ForgetObjects)(nil),       // 23: streamhouse.meta.v1.ForgetObjects
-	(*BeginBackup)(nil),         // 24: streamhouse.meta.v1.BeginBackup
-	(*AllocateProducerIDs)(nil), // 25: streamhouse.meta.v1.AllocateProducerIDs
-	(*AlterGroupConfig)(nil),    // 26: streamhouse.meta.v1.AlterGroupConfig
-	(*SetFeatureLevel)(nil),     // 27: streamhouse.meta.v1.SetFeatureLevel
-	(*Result)(nil),              // 28: streamhouse.meta.v1.Result
-	(*Rejection)(nil),           // 29: streamhouse.meta.v1.Rejection
-	nil,                         // 30: streamhouse.meta.v1.RegisterNode.ListenersEntry
-	nil,                         // 31: streamhouse.meta.v1.CreateTopic.ConfigEntry
-	nil,                         // 32: streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	nil,                         // 33: streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
-	nil,                         // 34: streamhouse.meta.v1.UndeleteTopic.TermsEntry
-	nil,                         // 35: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	(*ChangeAccess)(nil),        // 36: streamhouse.meta.v1.ChangeAccess
-	(*ChangeSchemas)(nil),       // 37: streamhouse.meta.v1.ChangeSchemas
-	(*SchemasSaved)(nil),        // 38: streamhouse.meta.v1.SchemasSaved
-	(*AddShard)(nil),            // 39: streamhouse.meta.v1.AddShard
-	(*SetShardState)(nil),       // 40: streamhouse.meta.v1.SetShardState
-	(*SetScaling)(nil),          // 41: streamhouse.meta.v1.SetScaling
-	(*StartMove)(nil),           // 42: streamhouse.meta.v1.StartMove
-	(*FinishMove)(nil),          // 43: streamhouse.meta.v1.FinishMove
-	(*CancelMove)(nil),          // 44: streamhouse.meta.v1.CancelMove
-	(*PinPartitions)(nil),       // 45: streamhouse.meta.v1.PinPartitions
-	(*ChangeMirror)(nil),        // 46: streamhouse.meta.v1.ChangeMirror
-	(*ChangeShareGroup)(nil),    // 47: streamhouse.meta.v1.ChangeShareGroup
-	(*SaveShareOffsets)(nil),    // 48: streamhouse.meta.v1.SaveShareOffsets
-	(*CopyShareOffsets)(nil),    // 49: streamhouse.meta.v1.CopyShareOffsets
-	(*OpenGeneration)(nil),      // 50: streamhouse.meta.v1.OpenGeneration
-	(*SweepGenerations)(nil),    // 51: streamhouse.meta.v1.SweepGenerations
-	(*NoteAudit)(nil),           // 52: streamhouse.meta.v1.NoteAudit
-	(*SealSegments)(nil),        // 53: streamhouse.meta.v1.SealSegments
-	(*UnsealSegments)(nil),      // 54: streamhouse.meta.v1.UnsealSegments
-	(*DiscardReference)(nil),    // 55: streamhouse.meta.v1.DiscardReference
-	(NodeState)(0),              // 56: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 57: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 58: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 59: streamhouse.meta.v1.SegmentEntry
+	(*ExpireRecords)(nil),       // 19: streamhouse.meta.v1.ExpireRecords
+	(*NoteCompaction)(nil),      // 20: streamhouse.meta.v1.NoteCompaction
+	(*ExpireTombstones)(nil),    // 21: streamhouse.meta.v1.ExpireTombstones
+	(*TrimPartition)(nil),       // 22: streamhouse.meta.v1.TrimPartition
+	(*DropObjects)(nil),         // 23: streamhouse.meta.v1.DropObjects
+	(*ForgetObjects)(nil),       // 24: streamhouse.meta.v1.ForgetObjects
+	(*BeginBackup)(nil),         // 25: streamhouse.meta.v1.BeginBackup
+	(*AllocateProducerIDs)(nil), // 26: streamhouse.meta.v1.AllocateProducerIDs
+	(*AlterGroupConfig)(nil),    // 27: streamhouse.meta.v1.AlterGroupConfig
+	(*SetFeatureLevel)(nil),     // 28: streamhouse.meta.v1.SetFeatureLevel
+	(*Result)(nil),              // 29: streamhouse.meta.v1.Result
+	(*Rejection)(nil),           // 30: streamhouse.meta.v1.Rejection
+	nil,                         // 31: streamhouse.meta.v1.RegisterNode.ListenersEntry
+	nil,                         // 32: streamhouse.meta.v1.CreateTopic.ConfigEntry
+	nil,                         // 33: streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	nil,                         // 34: streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
+	nil,                         // 35: streamhouse.meta.v1.UndeleteTopic.TermsEntry
+	nil,                         // 36: streamhouse.meta.v1.MergeSegments.ExpiredMsEntry
+	nil,                         // 37: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	(*ChangeAccess)(nil),        // 38: streamhouse.meta.v1.ChangeAccess
+	(*ChangeSchemas)(nil),       // 39: streamhouse.meta.v1.ChangeSchemas
+	(*SchemasSaved)(nil),        // 40: streamhouse.meta.v1.SchemasSaved
+	(*AddShard)(nil),            // 41: streamhouse.meta.v1.AddShard
+	(*SetShardState)(nil),       // 42: streamhouse.meta.v1.SetShardState
+	(*SetScaling)(nil),          // 43: streamhouse.meta.v1.SetScaling
+	(*StartMove)(nil),           // 44: streamhouse.meta.v1.StartMove
+	(*FinishMove)(nil),          // 45: streamhouse.meta.v1.FinishMove
+	(*CancelMove)(nil),          // 46: streamhouse.meta.v1.CancelMove
+	(*PinPartitions)(nil),       // 47: streamhouse.meta.v1.PinPartitions
+	(*ChangeMirror)(nil),        // 48: streamhouse.meta.v1.ChangeMirror
+	(*ChangeShareGroup)(nil),    // 49: streamhouse.meta.v1.ChangeShareGroup
+	(*SaveShareOffsets)(nil),    // 50: streamhouse.meta.v1.SaveShareOffsets
+	(*CopyShareOffsets)(nil),    // 51: streamhouse.meta.v1.CopyShareOffsets
+	(*OpenGeneration)(nil),      // 52: streamhouse.meta.v1.OpenGeneration
+	(*SweepGenerations)(nil),    // 53: streamhouse.meta.v1.SweepGenerations
+	(*NoteAudit)(nil),           // 54: streamhouse.meta.v1.NoteAudit
+	(*SealSegments)(nil),        // 55: streamhouse.meta.v1.SealSegments
+	(*UnsealSegments)(nil),      // 56: streamhouse.meta.v1.UnsealSegments
+	(*DiscardReference)(nil),    // 57: streamhouse.meta.v1.DiscardReference
+	(NodeState)(0),              // 58: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 59: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 60: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 61: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -3281,66 +3392,68 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	13, // 9: streamhouse.meta.v1.Command.delete_topic:type_name -> streamhouse.meta.v1.DeleteTopic
 	15, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
 	16, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
-	21, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
-	22, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
-	23, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
-	25, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
-	27, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
+	22, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
+	23, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
+	24, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
+	26, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
+	28, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
 	17, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
-	36, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
+	38, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
 	2,  // 19: streamhouse.meta.v1.Command.batch:type_name -> streamhouse.meta.v1.Batch
 	18, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
-	19, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
-	20, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
-	37, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
-	38, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
-	24, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
-	26, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
-	39, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
-	40, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
-	41, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
-	42, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
-	43, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
-	44, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
-	45, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
-	46, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
-	47, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
-	48, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
-	49, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
+	20, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
+	21, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
+	39, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
+	40, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
+	25, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
+	27, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
+	41, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
+	42, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
+	43, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
+	44, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
+	45, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
+	46, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
+	47, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
+	48, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
+	49, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
+	50, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
+	51, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
 	6,  // 38: streamhouse.meta.v1.Command.cordon_node:type_name -> streamhouse.meta.v1.CordonNode
-	50, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
-	51, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
-	52, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
-	53, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
-	54, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
-	55, // 44: streamhouse.meta.v1.Command.discard_reference:type_name -> streamhouse.meta.v1.DiscardReference
+	52, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
+	53, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
+	54, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
+	55, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
+	56, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
+	57, // 44: streamhouse.meta.v1.Command.discard_reference:type_name -> streamhouse.meta.v1.DiscardReference
 	14, // 45: streamhouse.meta.v1.Command.undelete_topic:type_name -> streamhouse.meta.v1.UndeleteTopic
-	1,  // 46: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	41, // 47: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	30, // 48: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	56, // 49: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	57, // 50: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	57, // 51: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	58, // 52: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	31, // 53: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	32, // 54: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	33, // 55: streamhouse.meta.v1.UndeleteTopic.set_config:type_name -> streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
-	34, // 56: streamhouse.meta.v1.UndeleteTopic.terms:type_name -> streamhouse.meta.v1.UndeleteTopic.TermsEntry
-	13, // 57: streamhouse.meta.v1.UndeleteTopic.replace:type_name -> streamhouse.meta.v1.DeleteTopic
-	59, // 58: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	59, // 59: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	59, // 60: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	59, // 61: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	35, // 62: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	41, // 63: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	29, // 64: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 65: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	28, // 66: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	19, // 46: streamhouse.meta.v1.Command.expire_records:type_name -> streamhouse.meta.v1.ExpireRecords
+	1,  // 47: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	43, // 48: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	31, // 49: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	58, // 50: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	59, // 51: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	59, // 52: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	60, // 53: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	32, // 54: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	33, // 55: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	34, // 56: streamhouse.meta.v1.UndeleteTopic.set_config:type_name -> streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
+	35, // 57: streamhouse.meta.v1.UndeleteTopic.terms:type_name -> streamhouse.meta.v1.UndeleteTopic.TermsEntry
+	13, // 58: streamhouse.meta.v1.UndeleteTopic.replace:type_name -> streamhouse.meta.v1.DeleteTopic
+	61, // 59: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	61, // 60: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	61, // 61: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	36, // 62: streamhouse.meta.v1.MergeSegments.expired_ms:type_name -> streamhouse.meta.v1.MergeSegments.ExpiredMsEntry
+	61, // 63: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	37, // 64: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	43, // 65: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	30, // 66: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 67: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	29, // 68: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -3402,6 +3515,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_UnsealSegments)(nil),
 		(*Command_DiscardReference)(nil),
 		(*Command_UndeleteTopic)(nil),
+		(*Command_ExpireRecords)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3409,7 +3523,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_command_proto_rawDesc), len(file_streamhouse_meta_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -686,8 +686,10 @@ type ShareAdmit struct {
 	// require feature level 17.
 	Compacted        int64 `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	UnusableDueTimes int64 `protobuf:"varint,5,opt,name=unusable_due_times,json=unusableDueTimes,proto3" json:"unusable_due_times,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The number of omitted offsets that retention has deleted. It requires feature level 20.
+	Expired       int64 `protobuf:"varint,6,opt,name=expired,proto3" json:"expired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShareAdmit) Reset() {
@@ -751,6 +753,13 @@ func (x *ShareAdmit) GetCompacted() int64 {
 func (x *ShareAdmit) GetUnusableDueTimes() int64 {
 	if x != nil {
 		return x.UnusableDueTimes
+	}
+	return 0
+}
+
+func (x *ShareAdmit) GetExpired() int64 {
+	if x != nil {
+		return x.Expired
 	}
 	return 0
 }
@@ -1318,7 +1327,7 @@ const file_streamhouse_meta_v1_share_partition_proto_rawDesc = "" +
 	"\x05spans\x18\x01 \x03(\v2\x1e.streamhouse.meta.v1.ShareSpanR\x05spans\x129\n" +
 	"\x05keyed\x18\x02 \x01(\v2#.streamhouse.meta.v1.ShareOffsetSetR\x05keyed\x12\x1d\n" +
 	"\n" +
-	"key_hashes\x18\x03 \x03(\x06R\tkeyHashes\"\xd3\x01\n" +
+	"key_hashes\x18\x03 \x03(\x06R\tkeyHashes\"\xed\x01\n" +
 	"\n" +
 	"ShareAdmit\x12\x1f\n" +
 	"\vfrom_offset\x18\x01 \x01(\x03R\n" +
@@ -1326,7 +1335,8 @@ const file_streamhouse_meta_v1_share_partition_proto_rawDesc = "" +
 	"\tto_offset\x18\x02 \x01(\x03R\btoOffset\x12;\n" +
 	"\arecords\x18\x03 \x01(\v2!.streamhouse.meta.v1.ShareRecordsR\arecords\x12\x1c\n" +
 	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12,\n" +
-	"\x12unusable_due_times\x18\x05 \x01(\x03R\x10unusableDueTimes\"\xa4\x01\n" +
+	"\x12unusable_due_times\x18\x05 \x01(\x03R\x10unusableDueTimes\x12\x18\n" +
+	"\aexpired\x18\x06 \x01(\x03R\aexpired\"\xa4\x01\n" +
 	"\fShareAcquire\x12=\n" +
 	"\aoffsets\x18\x01 \x01(\v2#.streamhouse.meta.v1.ShareOffsetSetR\aoffsets\x128\n" +
 	"\x06holder\x18\x02 \x01(\v2 .streamhouse.meta.v1.ShareHolderR\x06holder\x12\x1b\n" +

@@ -1716,7 +1716,9 @@ type PartitionItem struct {
 	// When the log start offset last advanced, if it is inside a page reference. It requires feature level 19.
 	TrimmedMs int64 `protobuf:"varint,17,opt,name=trimmed_ms,json=trimmedMs,proto3" json:"trimmed_ms,omitempty"`
 	// The offsets that recoveries and forced promotions have skipped, as an encoded set. It requires feature level 20.
-	OffsetGaps    []byte `protobuf:"bytes,20,opt,name=offset_gaps,json=offsetGaps,proto3" json:"offset_gaps,omitempty"`
+	OffsetGaps []byte `protobuf:"bytes,20,opt,name=offset_gaps,json=offsetGaps,proto3" json:"offset_gaps,omitempty"`
+	// Set if records have expired above the log start offset. It requires feature level 20.
+	Expiry        *PartitionExpiry `protobuf:"bytes,25,opt,name=expiry,proto3" json:"expiry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1877,6 +1879,83 @@ func (x *PartitionItem) GetOffsetGaps() []byte {
 	return nil
 }
 
+func (x *PartitionItem) GetExpiry() *PartitionExpiry {
+	if x != nil {
+		return x.Expiry
+	}
+	return nil
+}
+
+// PartitionExpiry describes the records that ExpireRecords has deleted. The sets have the encoding of package offsetset.
+type PartitionExpiry struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Offsets []byte                 `protobuf:"bytes,1,opt,name=offsets,proto3" json:"offsets,omitempty"`
+	LastMs  int64                  `protobuf:"varint,2,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
+	// The offsets whose segments may still have expired records, and since when there have been any.
+	Pending        []byte `protobuf:"bytes,3,opt,name=pending,proto3" json:"pending,omitempty"`
+	PendingSinceMs int64  `protobuf:"varint,4,opt,name=pending_since_ms,json=pendingSinceMs,proto3" json:"pending_since_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PartitionExpiry) Reset() {
+	*x = PartitionExpiry{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionExpiry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionExpiry) ProtoMessage() {}
+
+func (x *PartitionExpiry) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionExpiry.ProtoReflect.Descriptor instead.
+func (*PartitionExpiry) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PartitionExpiry) GetOffsets() []byte {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *PartitionExpiry) GetLastMs() int64 {
+	if x != nil {
+		return x.LastMs
+	}
+	return 0
+}
+
+func (x *PartitionExpiry) GetPending() []byte {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+func (x *PartitionExpiry) GetPendingSinceMs() int64 {
+	if x != nil {
+		return x.PendingSinceMs
+	}
+	return 0
+}
+
 // SegmentRef is a SegmentEntry and the name of the object that contains it.
 type SegmentRef struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1891,7 +1970,7 @@ type SegmentRef struct {
 
 func (x *SegmentRef) Reset() {
 	*x = SegmentRef{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +1982,7 @@ func (x *SegmentRef) String() string {
 func (*SegmentRef) ProtoMessage() {}
 
 func (x *SegmentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +1995,7 @@ func (x *SegmentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentRef.ProtoReflect.Descriptor instead.
 func (*SegmentRef) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SegmentRef) GetObject() string {
@@ -1958,7 +2037,7 @@ type PageSummary struct {
 
 func (x *PageSummary) Reset() {
 	*x = PageSummary{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1970,7 +2049,7 @@ func (x *PageSummary) String() string {
 func (*PageSummary) ProtoMessage() {}
 
 func (x *PageSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1983,7 +2062,7 @@ func (x *PageSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageSummary.ProtoReflect.Descriptor instead.
 func (*PageSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PageSummary) GetSegments() int64 {
@@ -2041,7 +2120,7 @@ type ReleasedPageItem struct {
 
 func (x *ReleasedPageItem) Reset() {
 	*x = ReleasedPageItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2053,7 +2132,7 @@ func (x *ReleasedPageItem) String() string {
 func (*ReleasedPageItem) ProtoMessage() {}
 
 func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2066,7 +2145,7 @@ func (x *ReleasedPageItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedPageItem.ProtoReflect.Descriptor instead.
 func (*ReleasedPageItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReleasedPageItem) GetReference() *SegmentRef {
@@ -2107,7 +2186,7 @@ type DeletedTopicItem struct {
 
 func (x *DeletedTopicItem) Reset() {
 	*x = DeletedTopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2198,7 @@ func (x *DeletedTopicItem) String() string {
 func (*DeletedTopicItem) ProtoMessage() {}
 
 func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2211,7 @@ func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicItem.ProtoReflect.Descriptor instead.
 func (*DeletedTopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeletedTopicItem) GetUuid() []byte {
@@ -2188,7 +2267,7 @@ type GroupConfigItem struct {
 
 func (x *GroupConfigItem) Reset() {
 	*x = GroupConfigItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2200,7 +2279,7 @@ func (x *GroupConfigItem) String() string {
 func (*GroupConfigItem) ProtoMessage() {}
 
 func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2213,7 +2292,7 @@ func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConfigItem.ProtoReflect.Descriptor instead.
 func (*GroupConfigItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupConfigItem) GetGroup() string {
@@ -2249,7 +2328,7 @@ type PlacementItem struct {
 
 func (x *PlacementItem) Reset() {
 	*x = PlacementItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2261,7 +2340,7 @@ func (x *PlacementItem) String() string {
 func (*PlacementItem) ProtoMessage() {}
 
 func (x *PlacementItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2274,7 +2353,7 @@ func (x *PlacementItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementItem.ProtoReflect.Descriptor instead.
 func (*PlacementItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PlacementItem) GetTopic() string {
@@ -2326,7 +2405,7 @@ type DroppedObjectItem struct {
 
 func (x *DroppedObjectItem) Reset() {
 	*x = DroppedObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2417,7 @@ func (x *DroppedObjectItem) String() string {
 func (*DroppedObjectItem) ProtoMessage() {}
 
 func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2430,7 @@ func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedObjectItem.ProtoReflect.Descriptor instead.
 func (*DroppedObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DroppedObjectItem) GetObject() string {
@@ -2398,7 +2477,7 @@ type ObjectItem struct {
 
 func (x *ObjectItem) Reset() {
 	*x = ObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2489,7 @@ func (x *ObjectItem) String() string {
 func (*ObjectItem) ProtoMessage() {}
 
 func (x *ObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2502,7 @@ func (x *ObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectItem.ProtoReflect.Descriptor instead.
 func (*ObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ObjectItem) GetObject() string {
@@ -2493,7 +2572,7 @@ type ObjectFooter struct {
 
 func (x *ObjectFooter) Reset() {
 	*x = ObjectFooter{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2584,7 @@ func (x *ObjectFooter) String() string {
 func (*ObjectFooter) ProtoMessage() {}
 
 func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2597,7 @@ func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFooter.ProtoReflect.Descriptor instead.
 func (*ObjectFooter) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ObjectFooter) GetVersion() uint32 {
@@ -2595,7 +2674,7 @@ type FooterSegment struct {
 
 func (x *FooterSegment) Reset() {
 	*x = FooterSegment{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2607,7 +2686,7 @@ func (x *FooterSegment) String() string {
 func (*FooterSegment) ProtoMessage() {}
 
 func (x *FooterSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2620,7 +2699,7 @@ func (x *FooterSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FooterSegment.ProtoReflect.Descriptor instead.
 func (*FooterSegment) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FooterSegment) GetEntry() *SegmentEntry {
@@ -2859,7 +2938,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\rsegment_bytes\x18\x04 \x01(\x03R\fsegmentBytes\x12!\n" +
 	"\fletters_uuid\x18\x05 \x01(\fR\vlettersUuid\x12 \n" +
 	"\flast_of_name\x18\x06 \x01(\bR\n" +
-	"lastOfName\"\xc4\x05\n" +
+	"lastOfName\"\x82\x06\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -2882,7 +2961,13 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"trimmed_ms\x18\x11 \x01(\x03R\ttrimmedMs\x12\x1f\n" +
 	"\voffset_gaps\x18\x14 \x01(\fR\n" +
-	"offsetGaps\"\x93\x01\n" +
+	"offsetGaps\x12<\n" +
+	"\x06expiry\x18\x19 \x01(\v2$.streamhouse.meta.v1.PartitionExpiryR\x06expiry\"\x88\x01\n" +
+	"\x0fPartitionExpiry\x12\x18\n" +
+	"\aoffsets\x18\x01 \x01(\fR\aoffsets\x12\x17\n" +
+	"\alast_ms\x18\x02 \x01(\x03R\x06lastMs\x12\x18\n" +
+	"\apending\x18\x03 \x01(\fR\apending\x12(\n" +
+	"\x10pending_since_ms\x18\x04 \x01(\x03R\x0ependingSinceMs\"\x93\x01\n" +
 	"\n" +
 	"SegmentRef\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x127\n" +
@@ -2983,7 +3068,7 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
 	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
@@ -3000,75 +3085,77 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*TimedTrim)(nil),           // 12: streamhouse.meta.v1.TimedTrim
 	(*TopicDeletion)(nil),       // 13: streamhouse.meta.v1.TopicDeletion
 	(*PartitionItem)(nil),       // 14: streamhouse.meta.v1.PartitionItem
-	(*SegmentRef)(nil),          // 15: streamhouse.meta.v1.SegmentRef
-	(*PageSummary)(nil),         // 16: streamhouse.meta.v1.PageSummary
-	(*ReleasedPageItem)(nil),    // 17: streamhouse.meta.v1.ReleasedPageItem
-	(*DeletedTopicItem)(nil),    // 18: streamhouse.meta.v1.DeletedTopicItem
-	(*GroupConfigItem)(nil),     // 19: streamhouse.meta.v1.GroupConfigItem
-	(*PlacementItem)(nil),       // 20: streamhouse.meta.v1.PlacementItem
-	(*DroppedObjectItem)(nil),   // 21: streamhouse.meta.v1.DroppedObjectItem
-	(*ObjectItem)(nil),          // 22: streamhouse.meta.v1.ObjectItem
-	(*ObjectFooter)(nil),        // 23: streamhouse.meta.v1.ObjectFooter
-	(*FooterSegment)(nil),       // 24: streamhouse.meta.v1.FooterSegment
-	nil,                         // 25: streamhouse.meta.v1.NodeItem.ListenersEntry
-	nil,                         // 26: streamhouse.meta.v1.TopicItem.ConfigEntry
-	nil,                         // 27: streamhouse.meta.v1.LetterErasure.TrimmedEntry
-	nil,                         // 28: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
-	nil,                         // 29: streamhouse.meta.v1.LetterErasure.RaisedAtEntry
-	nil,                         // 30: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*SetScaling)(nil),          // 31: streamhouse.meta.v1.SetScaling
-	(*ChangeAccess)(nil),        // 32: streamhouse.meta.v1.ChangeAccess
-	(*SchemaItem)(nil),          // 33: streamhouse.meta.v1.SchemaItem
-	(*LayoutItem)(nil),          // 34: streamhouse.meta.v1.LayoutItem
-	(*MoveItem)(nil),            // 35: streamhouse.meta.v1.MoveItem
-	(*MirrorItem)(nil),          // 36: streamhouse.meta.v1.MirrorItem
-	(*ShareGroupItem)(nil),      // 37: streamhouse.meta.v1.ShareGroupItem
-	(*TopicMirror)(nil),         // 38: streamhouse.meta.v1.TopicMirror
+	(*PartitionExpiry)(nil),     // 15: streamhouse.meta.v1.PartitionExpiry
+	(*SegmentRef)(nil),          // 16: streamhouse.meta.v1.SegmentRef
+	(*PageSummary)(nil),         // 17: streamhouse.meta.v1.PageSummary
+	(*ReleasedPageItem)(nil),    // 18: streamhouse.meta.v1.ReleasedPageItem
+	(*DeletedTopicItem)(nil),    // 19: streamhouse.meta.v1.DeletedTopicItem
+	(*GroupConfigItem)(nil),     // 20: streamhouse.meta.v1.GroupConfigItem
+	(*PlacementItem)(nil),       // 21: streamhouse.meta.v1.PlacementItem
+	(*DroppedObjectItem)(nil),   // 22: streamhouse.meta.v1.DroppedObjectItem
+	(*ObjectItem)(nil),          // 23: streamhouse.meta.v1.ObjectItem
+	(*ObjectFooter)(nil),        // 24: streamhouse.meta.v1.ObjectFooter
+	(*FooterSegment)(nil),       // 25: streamhouse.meta.v1.FooterSegment
+	nil,                         // 26: streamhouse.meta.v1.NodeItem.ListenersEntry
+	nil,                         // 27: streamhouse.meta.v1.TopicItem.ConfigEntry
+	nil,                         // 28: streamhouse.meta.v1.LetterErasure.TrimmedEntry
+	nil,                         // 29: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
+	nil,                         // 30: streamhouse.meta.v1.LetterErasure.RaisedAtEntry
+	nil,                         // 31: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*SetScaling)(nil),          // 32: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 33: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 34: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 35: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 36: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 37: streamhouse.meta.v1.MirrorItem
+	(*ShareGroupItem)(nil),      // 38: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 39: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	31, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	32, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
 	6,  // 3: streamhouse.meta.v1.SnapshotHeader.generations:type_name -> streamhouse.meta.v1.Generations
 	8,  // 4: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
 	9,  // 5: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
 	10, // 6: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
 	14, // 7: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	18, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	21, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	22, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	32, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	20, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	33, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
-	34, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
-	35, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
-	19, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	36, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	37, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
-	17, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
+	19, // 8: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	22, // 9: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	23, // 10: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	33, // 11: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	21, // 12: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	34, // 13: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	35, // 14: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	36, // 15: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	20, // 16: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	37, // 17: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	38, // 18: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	18, // 19: streamhouse.meta.v1.SnapshotItem.released_page:type_name -> streamhouse.meta.v1.ReleasedPageItem
 	0,  // 20: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	25, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	26, // 21: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
 	2,  // 22: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	26, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	38, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	27, // 23: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	39, // 24: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
 	13, // 25: streamhouse.meta.v1.TopicItem.deletion:type_name -> streamhouse.meta.v1.TopicDeletion
 	11, // 26: streamhouse.meta.v1.TopicItem.erasure:type_name -> streamhouse.meta.v1.LetterErasure
-	27, // 27: streamhouse.meta.v1.LetterErasure.trimmed:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedEntry
-	28, // 28: streamhouse.meta.v1.LetterErasure.trimmed_by_time:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
-	29, // 29: streamhouse.meta.v1.LetterErasure.raised_at:type_name -> streamhouse.meta.v1.LetterErasure.RaisedAtEntry
-	15, // 30: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 31: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	16, // 32: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
-	15, // 33: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
-	30, // 34: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	24, // 35: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 36: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	12, // 37: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry.value:type_name -> streamhouse.meta.v1.TimedTrim
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	28, // 27: streamhouse.meta.v1.LetterErasure.trimmed:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedEntry
+	29, // 28: streamhouse.meta.v1.LetterErasure.trimmed_by_time:type_name -> streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry
+	30, // 29: streamhouse.meta.v1.LetterErasure.raised_at:type_name -> streamhouse.meta.v1.LetterErasure.RaisedAtEntry
+	16, // 30: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	15, // 31: streamhouse.meta.v1.PartitionItem.expiry:type_name -> streamhouse.meta.v1.PartitionExpiry
+	3,  // 32: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	17, // 33: streamhouse.meta.v1.SegmentRef.page:type_name -> streamhouse.meta.v1.PageSummary
+	16, // 34: streamhouse.meta.v1.ReleasedPageItem.reference:type_name -> streamhouse.meta.v1.SegmentRef
+	31, // 35: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	25, // 36: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 37: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	12, // 38: streamhouse.meta.v1.LetterErasure.TrimmedByTimeEntry.value:type_name -> streamhouse.meta.v1.TimedTrim
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -3100,14 +3187,14 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_ShareGroup)(nil),
 		(*SnapshotItem_ReleasedPage)(nil),
 	}
-	file_streamhouse_meta_v1_state_proto_msgTypes[21].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
