@@ -83,7 +83,8 @@ function Letters({ queue, topic, cursor }: { queue: Queue; topic: string; cursor
     0,
   );
   // An automatic topic does not exist before its first letter.
-  if (topic.startsWith(automaticPrefix) && page.error?.reason === "TOPIC_NOT_FOUND") return <Empty title="There are no dead letters" />;
+  if (topic.startsWith(automaticPrefix) && page.error?.reason === "TOPIC_NOT_FOUND")
+    return <Empty title="There are no dead letters" />;
   const letters = page.data?.records.filter((r) => header(r, "group") === queue.name) ?? [];
   const columns: Column<LogRecord>[] = [
     {
