@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -118,10 +119,12 @@ func (r *round) readSource(ctx context.Context, view *fsm.View, client *source.C
 
 // fetchAllOffsets sets the committed offsets or the start offsets of each group that can be copied, or its error.
 func fetchAllOffsets(ctx context.Context, client *source.Client, groups map[string]*sourceGroup) {
-	consumer, share := make(map[string]*sourceGroup), make(map[string]*sourceGroup)
+	consumer, share, helpers := make(map[string]*sourceGroup), make(map[string]*sourceGroup), make(map[string]*sourceGroup)
 	for name, g := range groups {
 		switch {
 		case unsupported(name) != "":
+		case g.groupType == typeShare && strings.HasSuffix(name, fsm.RedriveSuffix):
+			helpers[name] = g
 		case g.groupType == typeShare:
 			share[name] = g
 		default:
@@ -129,6 +132,9 @@ func fetchAllOffsets(ctx context.Context, client *source.Client, groups map[stri
 		}
 	}
 	fetchOffsets(ctx, client, consumer, false)
+	// A redrive revives a job before it accepts its letter. If the copy of a queue were older than that of its helper,
+	// both could be settled here, and a failover would lose the job.
+	fetchStartOffsets(ctx, client, helpers)
 	fetchStartOffsets(ctx, client, share)
 }
 
@@ -203,6 +209,13 @@ func (r *round) write(ctx context.Context, cfg Config, m *fsm.Mirror, tm topicMa
 		}
 		switch c := plan(name, g); {
 		case len(c.starts) > 0:
+			// A helper is stored only after its queue, whose name sorts before it; see fetchAllOffsets.
+			queue, isHelper := strings.CutSuffix(name, fsm.RedriveSuffix)
+			if j, listed := slices.BinarySearch(names, queue); isHelper && listed {
+				if _ = requests.Wait(); errs[j] != nil {
+					continue
+				}
+			}
 			requests.Go(func() error { errs[i] = storeShareGroup(ctx, cfg, m, tm.view, name, g, c.starts); return nil })
 		case c.next != nil:
 			written[i] = c.next

@@ -173,3 +173,30 @@ func TestGroupWhoseNameAQueueHasHereLimitsNoTrims(t *testing.T) {
 		require.EqualValues(t, 7, f.trimLimit("out"))
 	})
 }
+
+func TestRedriveGroupIsStoredOnlyAfterItsQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newShareFixture(t)
+		set := func(name string, offset int64, code int16) {
+			f.setGroup(name, fakeGroup{groupType: typeShare, offsets: positions{"in": offset}, errorCode: code})
+		}
+		helperStart := func() int64 {
+			id, _ := f.Meta.View().PartitionID("in", 0)
+			s, _ := f.Meta.View().ShareStart("q.redrive", id)
+			return s.Offset
+		}
+		set("q", 5, 0)
+		set("q.redrive", 1, 0)
+		f.rounds(2)
+		require.EqualValues(t, 1, helperStart())
+
+		set("q", 3, kerr.CoordinatorLoadInProgress.Code)
+		set("q.redrive", 2, 0)
+		f.rounds(2)
+		require.EqualValues(t, 1, helperStart(), "the queue may have revived the job of the accepted letter")
+
+		set("q", 3, 0)
+		f.rounds(20)
+		require.EqualValues(t, 2, helperStart())
+	})
+}
