@@ -151,7 +151,8 @@ func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedR
 			fates[i] = erased
 		case gone && (!retains[l.Queue] || limitMs != fsm.Unlimited && nowMs-l.WrittenMs > limitMs):
 			fates[i] = expired
-		case !gone && l.Offset < ref.Partition.CompactedEnd:
+		// A mirror does not learn whether compaction or retention has removed an original at its source.
+		case !gone && l.Offset < ref.Partition.CompactedEnd && l.Offset >= e.view.MirroredEnd(ref.Partition):
 			if compacted[l.Partition] == nil {
 				compacted[l.Partition] = make(map[int64][]int)
 			}

@@ -348,11 +348,21 @@ func (r *redrive) requeue(ctx context.Context, view *fsm.View, t *fsm.Topic, job
 	if res.GetUnknown() > 0 {
 		return nil, reason.New(reason.ReplicaNotReady, "the leader of topic %q, partition %d, lacks records that were just read", t.Name, ref.Partition.Number)
 	}
+	if res.GetDeleted() > 0 {
+		if err := r.s.meta.Barrier(ctx); err != nil {
+			return nil, err
+		}
+	}
+	p, exists := r.s.meta.View().Partition(ref.Partition.ID)
 	for _, j := range jobs {
 		i, _ := slices.BinarySearch(offsets, j.Offset)
 		switch j.found = int64(i) >= res.GetDeleted(); {
 		case j.found:
 			j.outcome = requeued
+		case j.Copy == nil && exists && !p.IsDeleted(j.Offset): // A higher offset has expired. The next page retries.
+			if r.ordered {
+				r.heldKeys.add(j)
+			}
 		case j.Copy == nil:
 			j.outcome = deleted
 		case r.lacksHeaders(j):

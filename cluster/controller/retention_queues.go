@@ -67,7 +67,11 @@ func (h holds) expiring(p *fsm.Partition, c fsm.EffectiveConfig, uploads *partit
 	if len(h[p.ID]) == 0 {
 		return nil
 	}
-	due.Add(retentionStart(p, c, h, uploads, sealed, nowMs), min(firstRetainedOffset(p, c, uploads, sealed, nowMs), p.StableEnd()))
+	end := min(firstRetainedOffset(p, c, uploads, sealed, nowMs), p.StableEnd())
+	if c.Compacted { // Without a tombstone or a newer value, a job that stays would become the value of its key again.
+		end = min(end, p.CompactedEnd)
+	}
+	due.Add(retentionStart(p, c, h, uploads, sealed, nowMs), end)
 	due = due.Without(p.EmptyOffsets())
 	for i := 0; i < len(h[p.ID]) && len(due) > 0; i++ {
 		due = due.Without(h[p.ID][i].start.UnsettledFrom(h[p.ID][i].from))

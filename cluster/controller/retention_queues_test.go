@@ -110,6 +110,17 @@ func TestNothingExpiresWhereOthersMayNeedIt(t *testing.T) {
 	}
 }
 
+func TestTombstoneDoesNotExpireBeforeTheJobThatItReplaces(t *testing.T) {
+	h := newHeldTopic(t, "t", fsm.FeatureLevel, true)
+	h.save("q", nil, new(int64(3)), 3)
+	view := h.state.View()
+	topic, _ := view.Topic("t")
+	known, _ := view.Partition(1)
+	p, config := *known, topic.EffectiveConfig()
+	p.CompactedEnd, config.Compacted = 10, true
+	require.Equal(t, offsetsExcept(0, 10, 3), findHolds(view).expiring(&p, config, new(partitionTimes), nil, 8*dayMs))
+}
+
 func TestNothingExpiresWhileRetentionPausesAfterARecovery(t *testing.T) {
 	h, object := heldTopic{t, fsm.New()}, "C/0/"+objectAt(1000)+".seg"
 	h.do(&metav1.InitCluster{ClusterId: "C", ClusterName: "c", Shards: 1})

@@ -199,7 +199,7 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 	defer cancel()
 	segments := segment.NewReader(object.RangeReader{Getter: s.cfg.Bucket}, checkBytes)
 	c := verify.Comparison{
-		Source: src, Target: own.target, FetchBytes: checkBytes, Pages: s.cfg.Pages,
+		Source: src, Target: own.target, FetchBytes: checkBytes, Pages: s.cfg.Pages, Queued: own.target.MayExpire,
 		Silent: func(e *source.SilenceError) verify.Reaction {
 			if own.confirms(e.End) {
 				return verify.Believe

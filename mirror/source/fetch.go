@@ -34,6 +34,8 @@ type FetchTarget struct {
 	// MayEndEmpty means that compaction may have removed all batches before the partition's last stable offset. Only an
 	// operator can confirm that. It is false for StreamHouse, which keeps a last batch.
 	MayEndEmpty bool
+	// MayExpire means that retention may have deleted records behind a job that waits in a queue.
+	MayExpire bool
 }
 
 // IsStreamHouse reports whether the source is a StreamHouse cluster, judging by the form of its ID.
@@ -60,6 +62,7 @@ func (m *Metadata) FetchTarget(t *fsm.Topic, partition int32) (FetchTarget, erro
 	return FetchTarget{
 		TopicPartition: TopicPartition{t.Name, partition}, TopicID: found.ID, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
 		MayEndEmpty: !m.IsStreamHouse() && t.EffectiveConfig().Compacted,
+		MayExpire:   m.IsStreamHouse() && t.EffectiveConfig().RetentionMs != fsm.Unlimited,
 	}, nil
 }
 

@@ -63,7 +63,9 @@ func Partition(
 	start, confirmed := max(req.GetOffset(), ref.Partition.LogStart), ref.Topic.Mirror.GetSkipTo()[req.GetPartition()]
 	c := Comparison{
 		Source: src, Target: target, FetchBytes: readBytes, Compacted: ref.Topic.EffectiveConfig().Compacted, CheckKeys: true,
-		Pages: rd.Pages(), Queued: meta.IsStreamHouse() && hasQueue(view, ref.Topic),
+		Pages: rd.Pages(),
+		// A copy with a retention of its own does not tell that of its source.
+		Queued: meta.IsStreamHouse() && hasQueue(view, ref.Topic) && (target.MayExpire || !view.FollowsSourceRetention(ref.Topic)),
 		Enough: func(fetchedBytes int) bool { return fetchedBytes >= requestBytes || time.Since(started) >= requestTime },
 		Silent: func(e *source.SilenceError) Reaction {
 			if e.End == confirmed && time.Since(started) >= confirmedWait {

@@ -240,8 +240,8 @@ func (m *Merger) scope(led map[uint32]bool) Scope {
 	}
 }
 
-// runNext executes one job, and reports whether there was one. Deadlines come first. All other work takes turns, so that
-// neither a shard nor a reason starves.
+// runNext executes one job, and reports whether there was one. Overdue objects come first. All other work takes turns,
+// so that neither a shard nor a reason starves.
 func (m *Merger) runNext(ctx context.Context, view *fsm.View, shards []*Shard) bool {
 	if m.cfg.BytesPerSecond == 0 || view.FeatureLevel() < fsm.FeatureLevelMerges || m.yields() {
 		return false
@@ -259,8 +259,14 @@ func (m *Merger) runNext(ctx context.Context, view *fsm.View, shards []*Shard) b
 	if m.pass != nil {
 		turns = append(turns, turn{m.pass.shard, Compact})
 	}
+	rank := func(t turn) int {
+		if t.reason == Deadline && len(byNumber[t.shard].overdue) > 0 {
+			return 0
+		}
+		return 1 // Removing expired records can take hours, so it takes turns too.
+	}
 	slices.SortStableFunc(turns, func(a, b turn) int {
-		return cmp.Or(cmp.Compare(min(a.reason, Deadline+1), min(b.reason, Deadline+1)), cmp.Compare(m.lastJob[a], m.lastJob[b]))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(m.lastJob[a], m.lastJob[b]))
 	})
 	for _, t := range turns {
 		if m.turnDelays.active(t) {
