@@ -26,6 +26,9 @@ const (
 	// idBytes is what a handler needs for a number in another node's list. Those numbers are distinct ids or offsets, so
 	// nearly all of a long list have at least three bytes.
 	idBytes = 48
+	// shareOffsetBytes is less than a ShareOffset takes. At offset 0 it has only five bytes, and one command has one for
+	// each partition of a queue.
+	shareOffsetBytes = 100
 	// maxDepth limits the nesting of messages, and with it the stack.
 	maxDepth = 64
 )
@@ -105,6 +108,8 @@ func newLayout(d protoreflect.MessageDescriptor, known map[protoreflect.FullName
 			f.bytes, f.message = entryBytes, newLayout(field.Message(), known)
 		case field.IsList() && field.Message() == (*streamhousev1.Record)(nil).ProtoReflect().Descriptor():
 			f.bytes, f.message, f.records = int(reflect.TypeFor[record.Record]().Size()), recordLayout, true
+		case field.Message() == (*metav1.ShareOffset)(nil).ProtoReflect().Descriptor():
+			f.bytes, f.message = shareOffsetBytes, newLayout(field.Message(), known)
 		case field.Message() != nil:
 			f.bytes, f.message = structBytes(field.Message())+slotBytes, newLayout(field.Message(), known)
 		case !field.IsList():

@@ -181,3 +181,14 @@ func TestDecodedRequestsCountTowardTheLimit(t *testing.T) {
 		require.Zero(t, g.Requests.Bytes()+g.decoded.Bytes())
 	})
 }
+
+func TestQueueOfTheLargestTopicCanBeForwarded(t *testing.T) {
+	change := &metav1.ChangeShareGroup{Group: "q"}
+	for id := range uint64(100_000) {
+		change.Subscribe = append(change.Subscribe, &metav1.ShareOffset{PartitionId: id + 1})
+	}
+	req := marshal(t, &nodev1.ProposeMetadataRequest{Command: marshal(t, fsm.NewCommand(change))})
+	release, err := receive(t.Context(), NewGuard(Config{MaxRequestBytes: 16 << 20}), req, &nodev1.ProposeMetadataRequest{})
+	defer release()
+	require.NoError(t, err)
+}
