@@ -37,6 +37,9 @@ func (m *mutation) endOutage(nowMs int64) {
 	}
 	delayMs := min(max(nowMs-m.outage.endMs, 0), maxStartDelayMs)
 	m.outage.endMs = nowMs
+	if m.outage.startMs > nowMs+hourMs { // A clock was wrong, so the length of the outage is unknown.
+		m.outage.startMs = nowMs - maxRetentionPauseMs
+	}
 	for known := range m.Trash() {
 		m.trash.remove(known)
 		t := *known

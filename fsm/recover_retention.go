@@ -22,6 +22,9 @@ func (rb *rebuild) dateLoss() {
 	r, firstMs := rb.in, int64(math.MaxInt64)
 	rb.lostMs = r.NewestBackupMs
 	for i := range r.Objects {
+		if r.Base != nil && r.Base.ObjectKnown(r.Objects[i].Name) { // It is older than the backup, whatever its date.
+			continue
+		}
 		if ms := ObjectCreatedMs(r.Objects[i].Name); ms > r.NewestBackupMs && ms < math.MaxInt64 {
 			firstMs, rb.lostMs = min(firstMs, ms), max(rb.lostMs, ms)
 		}

@@ -43,6 +43,7 @@ func TestRetentionPausesForAsLongAsTheOutageTook(t *testing.T) {
 		"short outage": {10 * minuteMs, 5 * minuteMs, 15 * minuteMs},
 		"long outage":  {9 * dayMs, 0, dayMs},
 		"late start":   {minuteMs, 3 * dayMs, dayMs},
+		"wrong clock":  {minuteMs, -3 * dayMs, dayMs},
 	} {
 		startMs := recoveredMs + tt.startDelayMs
 		v, report := newRetainingCluster(t).recoverAndStart(Recovery{NewestBackupMs: recoveredMs - tt.lostAgoMs}, startMs)
