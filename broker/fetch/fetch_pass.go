@@ -169,12 +169,13 @@ func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
 	lease := inflight.Lease(ctx)
 	inUse := lease.Len()
 	err := p.readRecords(ctx, r.replica, r)
+	readBytes := r.Bytes()
 	for err == nil && r.HideFillers && r.passFiller() && r.Offset < r.end() {
 		lease.Truncate(inUse)
 		err = p.readRecords(ctx, r.replica, r)
+		readBytes = r.Bytes()
 	}
-	readBytes := r.Bytes()
-	if err == nil && readBytes > 0 {
+	if err == nil && r.Bytes() > 0 {
 		err = p.applyIsolation(ctx, r)
 	}
 	if err != nil {
