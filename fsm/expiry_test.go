@@ -21,9 +21,9 @@ func offsetsIn(bounds ...int64) (s offsetset.Set) {
 // expiring is a partition with the segments a and b of ten offsets each, and the queue q.
 type expiring struct{ *machine }
 
-func newExpiring(t *testing.T, config map[string]string) expiring {
+func newExpiring(t *testing.T) expiring {
 	t.Helper()
-	m := expiring{newMachine(t, initCluster(1), setLevel(FeatureLevel), createTopic(1, "t", 1, config),
+	m := expiring{newMachine(t, initCluster(1), setLevel(FeatureLevel), createTopic(1, "t", 1, nil),
 		commit("a", 0, segment(1, 0, 10)), commit("b", 0, segment(1, 10, 20)))}
 	m.subscribe("q")
 	return m
@@ -77,7 +77,7 @@ func TestExpirySparesWhatAQueueHasComeToNeed(t *testing.T) {
 		"a trim": {func(m expiring) { m.mustApply(trim(1, 12)) }, offsetsIn(12, 20)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newExpiring(t, nil)
+			m := newExpiring(t)
 			m.save(offsetsIn(1, 30), 0)
 			planned := m.command(offsetsIn(1, 30))
 			c.meanwhile(m)
@@ -88,7 +88,7 @@ func TestExpirySparesWhatAQueueHasComeToNeed(t *testing.T) {
 }
 
 func TestExpiryIsPendingUntilARewriteHasSeenAllOfIt(t *testing.T) {
-	m := newExpiring(t, nil)
+	m := newExpiring(t)
 	require.Equal(t, metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE, m.rewrite("early", map[uint64]int64{1: 7}))
 	m.mustApply(m.command(offsetsIn(1, 5)))
 	require.Equal(t, metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE, m.rewrite("copy", nil))
@@ -108,7 +108,7 @@ func TestExpiryIsPendingUntilARewriteHasSeenAllOfIt(t *testing.T) {
 }
 
 func TestRecordsThatExpiredEarlierAreNoDropsOfANewGeneration(t *testing.T) {
-	m := newExpiring(t, nil)
+	m := newExpiring(t)
 	m.save(offsetsIn(3, 6), 9)
 	m.mustApply(m.command(offsetsIn(3, 9)))
 	m.subscribe("new")
@@ -119,7 +119,7 @@ func TestRecordsThatExpiredEarlierAreNoDropsOfANewGeneration(t *testing.T) {
 
 func TestScatteredExpiryFitsASnapshot(t *testing.T) {
 	const end = offsetset.MaxBytes * 3 / 2
-	m := newExpiring(t, nil)
+	m := newExpiring(t)
 	m.mustApply(commit("c", 0, segment(1, 20, end)))
 	var halves [2]offsetset.Set
 	for offset := int64(0); offset < end; offset += 2 {

@@ -51,7 +51,10 @@ func TestMetricsAreDocumented(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, commit("billing", "orders", &streamhousev1.CommittedOffset{Offset: 1})(callContext(t), c.Nodes[1]))
 	require.NoError(t, commit("billing", "prices", &streamhousev1.CommittedOffset{})(callContext(t), c.Nodes[1])) // exceeds the limit on series
-	_, err = streamhousev1.NewQueueServiceClient(c.Nodes[0].Conn).CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{Name: "mailer", Topics: []string{"orders"}})
+	c.CreateTopic("dlq.mailer", 1, map[string]string{"errors.deadletterqueue.group.enable": "true"})
+	_, err = streamhousev1.NewQueueServiceClient(c.Nodes[0].Conn).CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{
+		Name: "mailer", Topics: []string{"orders"}, Config: map[string]string{"errors.deadletterqueue.topic.name": "dlq.mailer"},
+	})
 	require.NoError(t, err)
 	source := harness.StartMirrorSource(t)
 	source.CreateTopic("copied", 1, nil)

@@ -192,8 +192,8 @@ func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
 	p.bytes += r.Bytes()
 }
 
-// passFiller drops the batches from the first filler onwards. If that leaves none, it moves the read past the filler, and
-// returns true.
+// passFiller drops the batches from the first filler onwards. If that leaves none, it moves the read past the filler,
+// and returns true.
 func (r *PartitionRead) passFiller() bool {
 	for h := range r.Records.Headers() {
 		if h.Control() && h.ProducerID() == record.FillerProducerID {

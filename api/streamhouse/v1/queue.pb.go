@@ -1269,8 +1269,8 @@ type CreateQueueRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// At least one existing topic.
 	Topics []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Group configs. Unless they or the configs that the name already has say otherwise, share.auto.offset.reset is set to
-	// earliest, and share.isolation.level to read_committed.
+	// Group configs. Unless they or the configs that the name already has say otherwise, the queue starts at the earliest
+	// offset, reads only committed records, has delays and a backoff, and keeps its backlog and its dead letters.
 	Config        map[string]string `protobuf:"bytes,3,rep,name=config,proto3" json:"config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
