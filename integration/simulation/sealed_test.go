@@ -38,6 +38,7 @@ func checkSealingCoverage(t *testing.T, family string, total Coverage) {
 
 func TestMostPlansSeal(t *testing.T) {
 	const seeds = 300
+	const sealingSeed = 20 // the only regression seed that found its bug with sealed history
 	for family, plan := range map[string]func(seed uint64) Plan{
 		"log":          NewPlan,
 		"transactions": func(seed uint64) Plan { return NewTransactionPlan(seed).Plan },
@@ -55,7 +56,7 @@ func TestMostPlansSeal(t *testing.T) {
 	}
 	for _, regressions := range []map[uint64]string{regressionSeeds, moveRegressionSeeds, queueRegressionSeeds} {
 		for seed := range regressions {
-			require.False(t, NewPlan(seed).Seals(), "seed %d found its bug without sealed history", seed)
+			require.Equal(t, seed == sealingSeed, NewPlan(seed).Seals(), "seed %d must keep the plan with which it found its bug", seed)
 		}
 	}
 }
