@@ -15,8 +15,8 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-// Retention leaves gaps around waiting jobs, also at the end of the partition. The latest release's client reads to that
-// end, and a standby that is created afterwards takes the jobs over.
+// Retention leaves gaps around waiting jobs, also at the end of the partition. The latest release's client reads to
+// that end, and a standby that is created afterwards takes the jobs over.
 func TestClientsAndMirrorsReadAroundWaitingJobs(t *testing.T) {
 	t.Parallel()
 	opts := harness.Options{Nodes: 1, Plaintext: true, Flags: fastUploadFlags(map[string]string{"shards": "1", "object-grace": "5s"})}
