@@ -88,7 +88,8 @@ func TestClientsReadEqualRecordsOnBothSides(t *testing.T) {
 	names := source.writeShapes("clients")
 	source.requireAllShapes(names)
 	topics := names.topics()
-	c.createMirror("old", source, "--topics", "clients-.*")
+	// Each group reads both sides from the start, so it must not get its offsets from the source.
+	c.createMirror("old", source, "--topics", "clients-.*", "--exclude-groups", ".*")
 	c.awaitCopied("old", source, topics...)
 	t.Logf("franz-go read %d equal records on both sides, and reached every end offset", requireEqualRecords(t, source, c.side, topics...))
 	var want []string
