@@ -74,8 +74,8 @@ func NewConsumer(c *Client, cfg ConsumerConfig) (*Consumer, error) {
 // are available. If ctx is done first, it returns the context's error. Keys, values and headers remain valid
 // indefinitely, but they keep the whole fetch response in memory.
 //
-// Calling Poll marks the records returned by earlier calls as processed, even if ctx is done. Rebalances and their
-// callbacks run inside Poll.
+// Calling Poll marks the records returned by earlier calls as processed, unless ctx is already done, which may have
+// interrupted their processing. Rebalances and their callbacks run inside Poll.
 //
 // The consumer retries transient errors indefinitely and does not return them. Poll may be called again after any error
 // except [ErrClosed]. An error that affects one partition is a [*PartitionError], and the consumer keeps reading the
@@ -91,21 +91,17 @@ func NewConsumer(c *Client, cfg ConsumerConfig) (*Consumer, error) {
 //
 // Canceling ctx loses no records; the next call returns them.
 func (r *Consumer) Poll(ctx context.Context) ([]Record, error) {
-	select {
-	case r.pollLock <- struct{}{}:
-	default:
-		if err := r.acquire(ctx, r.pollLock); err != nil {
-			return nil, err
-		}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if err := r.acquire(ctx, r.pollLock); err != nil {
+		return nil, err
 	}
 	defer func() { <-r.pollLock }()
 	if err := r.beginPoll(); err != nil {
 		return nil, err
 	}
 	defer r.endPoll()
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
 	for {
 		if err := r.rebalance(ctx); err != nil {
 			return nil, err

@@ -274,13 +274,14 @@ func TestAutoCommit(t *testing.T) {
 
 	cfg.AutoCommitInterval = time.Hour
 	r = f.consumer(t, cfg)
-	require.Equal(t, numbers(10)[first:], values(poll(t, r, int(10-first))))
+	confirmed := first + int64(len(pollOnce(t, r)))
+	require.Equal(t, strconv.FormatInt(confirmed, 10), values(pollOnce(t, r))[0])
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err = r.Poll(canceled)
 	require.ErrorIs(t, err, context.Canceled)
 	require.NoError(t, r.Close(t.Context()))
-	require.EqualValues(t, 10, f.cluster.Offset("g", "t", 0), "Close should commit what the last Poll has confirmed")
+	require.Equal(t, confirmed, f.cluster.Offset("g", "t", 0), "a canceled context may have interrupted the last records")
 }
 
 func TestManualCommit(t *testing.T) {

@@ -134,7 +134,8 @@ func ExampleConsumer() {
 			cancel() // end the example
 		}
 	}
-	if err := r.Close(context.Background()); err != nil { // Close commits the processed records and leaves the group
+	// The loop ends only between two batches of records, so those of the last Poll are processed too.
+	if err := errors.Join(r.Commit(context.Background()), r.Close(context.Background())); err != nil {
 		log.Fatal(err)
 	}
 	// Output:
