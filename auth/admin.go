@@ -152,9 +152,6 @@ func (m Admin) CheckACLName(a access.ACL) error {
 
 func (m Admin) changeACLs(ctx context.Context, remove, add []access.ACL, checkAdded func(access.ACL) error) (removed int, err error) {
 	err = m.change(ctx, func(s *access.State, c *metav1.ChangeAccess) (err error) {
-		if len(add) > 0 && m.a.cfg.OnNetwork && s.Mode() == access.Off {
-			return errUnenforcedACLs
-		}
 		all := slices.Concat(remove, add)
 		for i := range all {
 			if all[i], err = all[i].Normalize(); err == nil && i >= len(remove) {
@@ -164,13 +161,18 @@ func (m Admin) changeACLs(ctx context.Context, remove, add []access.ACL, checkAd
 				return err
 			}
 		}
+		// A job that applies the same ACLs on every run must keep working.
+		isNew := func(a access.ACL) bool { return !s.HasACL(a) }
+		if m.a.cfg.OnNetwork && s.Mode() == access.Off && slices.ContainsFunc(all[len(remove):], isNew) {
+			return errUnenforcedACLs
+		}
 		// An older node rejects this resource type in Apply, so its state would diverge.
 		level := m.a.cfg.Metadata.View().FeatureLevel()
 		if level < fsm.FeatureLevelSchemas && slices.ContainsFunc(add, func(a access.ACL) bool { return a.Type == access.Subjects }) {
 			return fsm.LevelTooLow("an ACL on subjects", fsm.FeatureLevelSchemas, level)
 		}
 		c.AddAcls = access.ACLsToProto(all[len(remove):])
-		existing := slices.DeleteFunc(all[:len(remove)], func(a access.ACL) bool { return !s.HasACL(a) })
+		existing := slices.DeleteFunc(all[:len(remove)], isNew)
 		c.RemoveAcls, removed = access.ACLsToProto(existing), len(existing)
 		gone := slices.DeleteFunc(existing, func(a access.ACL) bool { return slices.Contains(all[len(remove):], a) })
 		return handover.CheckRemoval(m.a.cfg.Metadata.View(), gone)

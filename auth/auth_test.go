@@ -118,6 +118,7 @@ func TestNodeOnTheNetworkRejectsACLsThatWouldHaveNoEffect(t *testing.T) {
 	require.NoError(t, f.Admin().SetMode(f.root(), access.Off))
 	_, err := f.Admin().ChangeACLs(f.root(), nil, deny)
 	require.ErrorContains(t, err, "cluster security observe")
+	f.addACLs(existing...)
 	removed, err := f.Admin().ChangeACLs(f.root(), existing, nil)
 	require.NoError(t, err)
 	require.Equal(t, 1, removed)
