@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -67,10 +68,11 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 	req.SetVersion(r.version)
 	held, err := c.server.decode(ctx, req, r.body)
 	if held > 0 {
-		releaseFrame := r.release
+		releaseFrame, releaseDecoded := r.release, sync.OnceFunc(func() { c.server.decoded.Release(held) })
+		r.releaseDecoded = releaseDecoded
 		r.release = func() {
 			releaseFrame()
-			c.server.decoded.Release(held)
+			releaseDecoded()
 		}
 	}
 	if err != nil {

@@ -127,6 +127,19 @@ func TestFetchDeduplicatesPartitions(t *testing.T) {
 	})
 }
 
+func TestFetchWithManyRepetitionsDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPipeFixture(t)
+		f.Meta.CreateTopic(t, "t", 1, nil)
+		for partitions, want := range map[int]time.Duration{maxWaitingSurplus: time.Second, 2 * maxWaitingSurplus: 0} {
+			r, started := fetchRequest("t", 0, make([]int32, partitions)...), time.Now()
+			r.MaxWaitMillis = 1000
+			fetchOne(t, f.connect(t, false), r)
+			require.Equal(t, want, time.Since(started))
+		}
+	})
+}
+
 // A fetch by topic id that waits while its topic is recreated does not return records of the new topic.
 func TestFetchByIDFailsAfterTopicRecreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

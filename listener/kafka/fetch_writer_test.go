@@ -220,6 +220,19 @@ func TestUnreadProduceResponses(t *testing.T) {
 	})
 }
 
+func TestUnreadResponseDoesNotHoldTheMemoryOfItsDecodedRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPipeFixture(t)
+		f.Meta.CreateTopic(t, "t", 1, nil)
+		r := produceRequest()
+		r.Topics[0].Partitions = make([]kmsg.ProduceRequestTopicPartition, 3000)
+		sendRequest(t, f.connect(t, false), r)
+		advance(t, 2*resolveAfter)
+		require.Positive(t, f.requests.Bytes())
+		require.Zero(t, f.decoded.Bytes())
+	})
+}
+
 // Large unread produce responses count against the request memory limit until the write times out.
 func TestLargeUnreadProduceResponsesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -20,6 +20,8 @@ type request struct {
 	clientID      string
 	body          []byte
 	release       func()
+	// releaseDecoded returns only the memory of the decoded request and its results. It may be nil.
+	releaseDecoded func()
 }
 
 // badFrameError reports that a client violated the protocol or sent an unsupported request.

@@ -85,6 +85,9 @@ func (p *pendingRequest) resolve(ctx context.Context) {
 			p.frame, p.err = responseFrame(p.correlationID, res)
 		}
 	}
+	if p.releaseDecoded != nil { // Only the encoded response remains, which a client may take long to read.
+		p.releaseDecoded()
+	}
 	large := len(p.body) > largeRequestBytes
 	if p.key == kmsg.Produce {
 		large = len(p.frame) > largeProduceResponseBytes

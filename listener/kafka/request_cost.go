@@ -27,6 +27,9 @@ const (
 	// freeTopics replaces it in any other outermost list, whose results are the largest. It is more than one request can
 	// create.
 	freeTopics = 25_000
+	// maxWaitingSurplus is how many more elements than the cluster has partitions a fetch may have, and still wait for
+	// records. A longer one would hold the memory that other requests need for as long as it waits.
+	maxWaitingSurplus = 1000
 	// minElementBytes is charged even for the free elements, so that they cannot be empty.
 	minElementBytes = 64
 	// tagsBytes is the size of the map that holds the unknown tagged fields of a struct, and tagBytes that of an entry.
@@ -48,10 +51,10 @@ type requestCost struct {
 // decode decodes a request once there is memory for it and for its results. It returns the bytes that it has acquired
 // from s.decoded, which the caller must release even after an error.
 func (s *Server) decode(ctx context.Context, req kmsg.Request, body []byte) (held int, err error) {
+	var cost requestCost
+	key, view := kmsg.Key(req.Key()), s.broker.View()
 	if len(body) >= minScannedBytes {
-		key, view := kmsg.Key(req.Key()), s.broker.View()
-		cost, _, err := measure(req, body)
-		if err == nil {
+		if cost, _, err = measure(req, body); err == nil {
 			err = cost.check(key, len(body), view)
 		}
 		if err != nil {
@@ -68,6 +71,14 @@ func (s *Server) decode(ctx context.Context, req kmsg.Request, body []byte) (hel
 		return held, err
 	}
 	dropRepeatedQueries(req)
+	if max(cost.outer, cost.inner) > view.NumPartitions()+maxWaitingSurplus {
+		switch fetch := req.(type) {
+		case *kmsg.FetchRequest:
+			fetch.MaxWaitMillis = 0
+		case *kmsg.ShareFetchRequest:
+			fetch.MaxWaitMillis = 0
+		}
+	}
 	return held, nil
 }
 
@@ -86,8 +97,8 @@ func (c requestCost) check(key kmsg.Key, size int, view *fsm.View) error {
 }
 
 // heldBytes returns what a request counts toward the in-flight limit. The results do not count for a request that waits
-// for records or for other members, because it would keep other requests waiting for just as long. A fetch of
-// partitions that do not exist does not wait.
+// for records or for other members, because it would keep other requests waiting for just as long. Those of a
+// fetch count beyond the partitions that exist; see maxWaitingSurplus.
 func (c requestCost) heldBytes(key kmsg.Key, view *fsm.View) int {
 	switch key {
 	case kmsg.Fetch:
