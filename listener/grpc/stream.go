@@ -36,8 +36,9 @@ func (s *writeStream) Recv() (*broker.StreamRequest, error) {
 		auth.Methods[streamhousev1.StreamHouseService_ProduceStream_FullMethodName].Count(auth.ClientRow(s.stream.Context()))
 	}
 	s.received = true
-	out := &broker.StreamRequest{ID: req.GetId(), Traceparent: req.GetTraceparent(), Tracestate: req.GetTracestate()}
-	out.Release, out.Err = s.guard.Admit(s.stream.Context(), req)
+	out := &broker.StreamRequest{}
+	out.Release, out.Err = s.guard.Admit(s.stream.Context(), req) // A costly request is not decoded before this.
+	out.ID, out.Traceparent, out.Tracestate = req.GetId(), req.GetTraceparent(), req.GetTracestate()
 	switch kind := req.GetWrite().(type) {
 	case *streamhousev1.ProduceStreamRequest_Batch:
 		out.Topic, err = kind.Batch.GetTopic(), nil
