@@ -30,8 +30,9 @@ const (
 
 // clientPingTimeout is how long a client may take to answer a ping. The ping waits behind the records that were sent
 // before it. A proxy such as nginx allows more of those than the socket buffers hold, and reads them only as fast as
-// its own client does, so a late answer says nothing about the connection. TCP detects a dead host sooner, because that
-// host does not acknowledge the ping. Package inflight disconnects a stalled client whose memory others need.
+// its own client does, so a late answer says nothing about the connection. A dead host does not acknowledge the ping,
+// so TCP gives up on it sooner, by default after about 15 minutes on Linux. Package inflight disconnects a stalled
+// client whose memory others need.
 const clientPingTimeout = time.Hour
 
 // clientServerOptions returns the options of the client-facing server, other than interceptors and limits.
