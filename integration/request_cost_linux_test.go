@@ -168,9 +168,7 @@ type costNode struct {
 
 func startCostNode(t *testing.T, env ...string) *costNode {
 	t.Helper()
-	if os.Getenv(harness.EnvRace) == "1" {
-		t.Skip("the race detector multiplies the memory of a node")
-	}
+	require.NotEqual(t, "1", os.Getenv(harness.EnvRace), "the race detector multiplies the memory of a node; select other tests")
 	flags := stableLeaderFlags(map[string]string{
 		"shards": "1", "http-api": "true", "max-request-bytes": fmt.Sprint(costRequestBytes), "max-record-bytes": "512KiB",
 	})
