@@ -209,6 +209,16 @@ func (s *Shard) awaitOutputs(ctx context.Context) error {
 	return s.awaitStage(ctx, view.ShardsIn(fsm.ShardActive, fsm.ShardDraining), StageUploaded)
 }
 
+// awaitAllUploads waits until all records that any shard committed before the call are in the object store.
+func (s *Shard) awaitAllUploads(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.UploadInterval+time.Minute)
+	defer cancel()
+	if err := s.cfg.Metadata.Barrier(ctx); err != nil { // The view must have every shard that has stored a record.
+		return err
+	}
+	return s.awaitStage(ctx, s.cfg.Metadata.View().ShardsIn(fsm.ShardActive, fsm.ShardDraining), StageAllUploaded)
+}
+
 func (s *Shard) awaitStage(ctx context.Context, numbers []uint32, stage Stage) error {
 	shards, ctx := errgroup.WithContext(ctx)
 	for _, number := range numbers {

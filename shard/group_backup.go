@@ -28,15 +28,17 @@ type groupBackupState struct {
 }
 
 // runGroupBackups periodically backs up the committed offsets to the object store while this replica is the leader. It
-// writes one backup per upload interval and one when slots arrive, but none if the offsets have not changed.
+// starts one backup per upload interval and one when slots arrive, but none if the offsets have not changed.
 func (s *Shard) runGroupBackups(ctx context.Context) {
 	if s.cfg.Groups == nil {
 		return
 	}
 	var saved groupBackup
+	ticker := time.NewTicker(max(s.cfg.UploadInterval, uploadTick)) // A backup can wait for a whole interval.
+	defer ticker.Stop()
 	for {
 		select {
-		case <-time.After(max(s.cfg.UploadInterval, uploadTick)):
+		case <-ticker.C:
 		case <-s.backups.wake:
 		case <-ctx.Done():
 			return
@@ -44,7 +46,7 @@ func (s *Shard) runGroupBackups(ctx context.Context) {
 		if s.groupsIndex() == saved.index {
 			continue
 		}
-		next, err := s.backUpGroups(ctx, s.cfg.Metadata.View().RecoveryID(), saved.index)
+		next, err := s.backUpGroupsAfter(ctx, s.cfg.Metadata.View().RecoveryID(), saved.index, s.awaitPlainOutputs)
 		if err != nil {
 			if ctx.Err() == nil {
 				s.log.Warn("failed to back up consumer group offsets to the object store; retrying", "error", err)
@@ -77,7 +79,23 @@ type groupBackup struct {
 // If a transaction has committed offsets since the backup at previousIndex, the new backup waits until the records of
 // that transaction are in the object store. A recovery could otherwise restore the offsets but lose the records, and
 // the group would skip the input from which they were computed.
-func (s *Shard) backUpGroups(ctx context.Context, recoveryID string, previousIndex uint64) (saved groupBackup, err error) {
+func (s *Shard) backUpGroups(ctx context.Context, recoveryID string, previousIndex uint64) (groupBackup, error) {
+	return s.backUpGroupsAfter(ctx, recoveryID, previousIndex, func(context.Context) error { return nil })
+}
+
+// awaitPlainOutputs protects an application without transactions, which commits its input after it has written the
+// output. Nothing shows where that output is, so all records must be uploaded.
+func (s *Shard) awaitPlainOutputs(ctx context.Context) error {
+	if s.cfg.Metadata.View().FeatureLevel() < fsm.FeatureLevelQueues {
+		return nil
+	}
+	return s.awaitAllUploads(ctx)
+}
+
+// backUpGroupsAfter is like backUpGroups, and also calls await between reading the offsets and writing them.
+func (s *Shard) backUpGroupsAfter(
+	ctx context.Context, recoveryID string, previousIndex uint64, await func(context.Context) error,
+) (saved groupBackup, err error) {
 	s.fsm.mu.RLock()
 	st := s.fsm.state
 	sn := &snapshot{header: st.header(s.cfg.Shard), hosted: st.backupItems()}
@@ -87,6 +105,9 @@ func (s *Shard) backUpGroups(ctx context.Context, recoveryID string, previousInd
 		if err := s.awaitOutputs(ctx); err != nil {
 			return saved, fmt.Errorf("wait for the upload of committed transactions: %w", err)
 		}
+	}
+	if err := await(ctx); err != nil {
+		return saved, fmt.Errorf("wait for the upload of earlier records: %w", err)
 	}
 	var data bytes.Buffer
 	if err := sn.write(&data); err != nil {

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
@@ -111,11 +109,4 @@ func (l hostedLog[M]) Ends(partitionID uint64) (highWatermark, lastStable int64,
 }
 
 // AwaitUploads implements hosted.Partitions.
-func (l hostedLog[M]) AwaitUploads(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*l.cfg.UploadInterval+time.Minute)
-	defer cancel()
-	if err := l.cfg.Metadata.Barrier(ctx); err != nil { // The view must have every shard that has stored a record.
-		return err
-	}
-	return l.awaitStage(ctx, l.cfg.Metadata.View().ShardsIn(fsm.ShardActive, fsm.ShardDraining), StageAllUploaded)
-}
+func (l hostedLog[M]) AwaitUploads(ctx context.Context) error { return l.awaitAllUploads(ctx) }

@@ -87,7 +87,7 @@ func TestAwaitUploadsCoversPlainRecordsOfOtherShards(t *testing.T) {
 		c.storeDown.Store(true)
 		owner, other := c.owner()
 		owner.store(numbered(t, 0))
-		require.NoError(t, other.shard.awaitOutputs(t.Context()), "backups of offsets do not wait for plain records")
+		require.NoError(t, other.shard.awaitOutputs(t.Context()), "plain records are not the output of a transaction")
 		log := hostedLog[*share.Registry]{other.shard}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
