@@ -39,6 +39,13 @@ func findHolds(view *fsm.View) holds {
 				}
 			}
 		}
+		for _, name := range g.DeletedTopics { // The next worker adds a recreated topic, whose jobs must wait for it.
+			if t, ok := view.Topic(name); ok && config.RetainBacklog && !g.HasTopic(t.UUID) {
+				for _, id := range t.PartitionIDs {
+					all[id] = append(all[id], hold{})
+				}
+			}
+		}
 		for _, t := range groupconfig.LetterTopics(view, g) {
 			if fsm.IsLetterTopic(t.Name) && !config.RetainLetters {
 				continue

@@ -165,3 +165,20 @@ func TestSettledSurvivorsWaitForTheNextRewriteOfTheirSegment(t *testing.T) {
 	require.Empty(t, h.expire(8*dayMs+1))
 	require.Equal(t, offsetsExcept(5, 6), h.expire(9*dayMs))
 }
+
+func TestBacklogOfARecreatedTopicWaitsForTheNextWorker(t *testing.T) {
+	for retains, trims := range map[string]int{"true": 0, "false": 1} {
+		h := heldTopic{t, fsm.New()}
+		h.do(&metav1.InitCluster{ClusterId: "C", ClusterName: "c", Shards: 1})
+		h.do(&metav1.SetFeatureLevel{Level: fsm.FeatureLevel})
+		h.do(&metav1.CreateTopic{Name: "t", Uuid: []byte{15: 1}, Partitions: 1})
+		h.save("q", map[string]string{groupconfig.BacklogRetain: retains}, nil)
+		h.do(&metav1.DeleteTopic{Name: "t", Uuid: []byte{15: 1}})
+		h.do(&metav1.CreateTopic{Name: "t", Uuid: []byte{15: 2}, Partitions: 1})
+		h.do(&metav1.CommitSegments{Object: "C/0/" + objectAt(1000) + ".seg", ObjectBytes: 20, Segments: []*metav1.SegmentEntry{
+			{PartitionId: 2, EndOffset: 5, SizeBytes: 10},
+		}})
+		require.Len(t, planRetention(h.state.View(), new(partitionTimes), nil, 8*dayMs, 0, 10), trims)
+		require.Empty(t, planExpiry(h.state.View(), new(partitionTimes), nil, 8*dayMs, 0, 10))
+	}
+}
