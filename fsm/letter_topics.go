@@ -101,13 +101,21 @@ func (m *mutation) shareLimits(t *Topic) {
 	m.shareLimits(&letters)
 }
 
-// noteLoweredLimits records the time of a change after which a topic deletes its records sooner. A later raise confines
-// that request to the records that are gone by then. A size limit needs no record, because the letters get it too.
-func (m *mutation) noteLoweredLimits(before, after *Topic, nowMs int64) {
+// Purges reports whether a change of a topic's configs is a request to empty it, which Kafka's users make by lowering
+// retention.ms to less than an hour. Any other limit concerns only finished records, as it would if the topic had always
+// had it. The return from a temporary raise must not discard the letters that the raise was meant to protect.
+func Purges(before, after *Topic) bool {
+	from, to := before.EffectiveConfig().RetentionMs, after.EffectiveConfig().RetentionMs
+	return isLowerLimit(to, from) && to < hourMs
+}
+
+// notePurge records the time of a purge. A later raise confines that request to the records that are gone by then. A
+// size limit needs no record, because the letters get it too.
+func (m *mutation) notePurge(before, after *Topic, nowMs int64) {
 	from, to := before.EffectiveConfig().RetentionMs, after.EffectiveConfig().RetentionMs
 	letters, ok := m.LetterTopic(after)
 	switch {
-	case isLowerLimit(to, from):
+	case Purges(before, after):
 		m.editErasure(after, func(e *metav1.LetterErasure) { e.LoweredMs, e.RaisedAt = max(e.GetLoweredMs(), nowMs), nil })
 	case ok && isLowerLimit(from, to) && letters.Erasure.GetLoweredMs() != 0 && len(letters.Erasure.GetRaisedAt()) == 0:
 		starts := make(map[int32]int64)

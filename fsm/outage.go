@@ -30,6 +30,10 @@ func (v *View) RetentionPaused(t *Topic, nowMs int64) bool {
 	return t.recoveredRetentionMs > 0 && v.outage.pauses(nowMs) && t.EffectiveConfig().RetentionMs >= t.recoveredRetentionMs
 }
 
+// TombstonesPaused reports whether tombstones outlast delete.retention.ms, because no consumer could read them in the
+// outage before a recovery.
+func (v *View) TombstonesPaused(nowMs int64) bool { return v.outage.pauses(nowMs) }
+
 // endOutage is applied when the first node registers, which can be long after the recovery.
 func (m *mutation) endOutage(nowMs int64) {
 	if m.outage.endMs == 0 {

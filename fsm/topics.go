@@ -152,7 +152,7 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 	}
 	m.setTopic(t)
 	m.shareLimits(t)
-	m.noteLoweredLimits(known, t, c.GetTimeMs())
+	m.notePurge(known, t, c.GetTimeMs())
 	m.result.TopicUuid = t.UUID[:]
 	return nil
 }

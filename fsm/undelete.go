@@ -111,6 +111,7 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 	if r := m.raiseEpochs(t, t.Name != trashed.Name, c.GetTerms()); r != nil {
 		return r
 	}
+	m.postponeTombstones(t, trashed.Deletion.WindowMs())
 	t.RestoreID = m.nextPartition
 	m.nextPartition++
 	// The shards have forgotten the producers, and any of them may have written to a successor.
@@ -123,9 +124,21 @@ func (m *mutation) undeleteTopic(c *metav1.UndeleteTopic) *Rejection {
 		return r
 	}
 	m.shareLimits(t)
-	m.noteLoweredLimits(trashed, t, trashed.Deletion.DeletedMs)
+	m.notePurge(trashed, t, trashed.Deletion.DeletedMs)
 	m.result.TopicUuid = t.UUID[:]
 	return nil
+}
+
+// postponeTombstones gives consumers the time back in which they could not read the tombstones of a trashed topic. A
+// restore has no time, so the whole window counts.
+func (m *mutation) postponeTombstones(t *Topic, windowMs int64) {
+	for known := range m.PartitionsOf(t) {
+		if known.Tombstones.End > 0 && !known.Tombstones.Expired && m.featureLevel >= FeatureLevelSafeDefaults {
+			p := *known
+			p.Tombstones.SinceMs += windowMs
+			m.partitions = m.partitions.Set(p.ID, &p)
+		}
+	}
 }
 
 // raiseEpochs returns the partitions of a restored topic to the counts of their shards, and lifts their leader epochs

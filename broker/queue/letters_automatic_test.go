@@ -210,7 +210,7 @@ func TestRedriveDoesNotBringBackAnErasedJob(t *testing.T) {
 	})
 }
 
-func TestLoweredLimitErasesTheEarlierLettersWithTheirOriginals(t *testing.T) {
+func TestPurgeErasesTheEarlierLettersWithTheirOriginals(t *testing.T) {
 	onLeader(t, func(t *testing.T, f *fixture) {
 		f.failInTurn(retaining)
 		lower := &metav1.AlterTopic{Name: "jobs", SetConfig: configs{fsm.ConfigRetentionMs: "1000"}, TimeMs: time.Now().UnixMilli()}
@@ -221,6 +221,19 @@ func TestLoweredLimitErasesTheEarlierLettersWithTheirOriginals(t *testing.T) {
 		f.deleteJobs(f.ids[0], 3, false)
 		f.runKeeper()
 		require.Equal(t, []string{"a", "later"}, f.readableLetters("jobs"))
+	})
+}
+
+func TestOrdinaryRetentionErasesNoLetter(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		f.failInTurn(retaining)
+		f.deleteJobs(f.ids[0], 2, false)
+		for _, ms := range []string{"-1", "604800000", "3600000"} {
+			alter := &metav1.AlterTopic{Name: "jobs", SetConfig: configs{fsm.ConfigRetentionMs: ms}, TimeMs: time.Now().UnixMilli()}
+			f.Meta.MustApply(t, fsm.NewCommand(alter))
+			f.runKeeper()
+			require.Equal(t, []string{"a", "b", "c"}, f.readableLetters("jobs"), "with a retention of %s ms", ms)
+		}
 	})
 }
 
@@ -291,6 +304,27 @@ func TestLettersOfAnUnknownQueueDoNotExpireWithTheirOriginals(t *testing.T) {
 		f.deleteJobs(f.ids[1], 1, false)
 		f.runKeeper()
 		require.Equal(t, []string{"a", "b", "c"}, f.readableLetters("jobs"))
+	})
+}
+
+func TestLetterOfAJobThatMayHaveWaitedOutlivesItsOriginal(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		f.failInTurn(configs{groupconfig.DelayEnable: "true"})
+		f.deleteJobs(f.ids[1], 1, false)
+		f.runKeeper()
+		require.Equal(t, []string{"a", "b", "c"}, f.readableLetters("jobs"))
+	})
+}
+
+func TestErasureMovesTheLettersOfAQueueThatARecoveryHasLost(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		f.failInTurn(retaining)
+		for _, group := range []string{"q", share.RedriveGroup("q")} {
+			f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: group, Id: 2, Delete: true}))
+		}
+		f.deleteJobs(f.ids[0], 1, true)
+		f.runKeeper()
+		require.Equal(t, []string{"a", "c"}, f.readableLetters("jobs"))
 	})
 }
 

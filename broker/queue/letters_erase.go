@@ -48,8 +48,8 @@ const (
 // wasErased reports whether a request covers a letter whose original is gone. e may be nil.
 func wasErased(e *metav1.LetterErasure, l *deadletter.Letter) bool {
 	byTime := e.GetTrimmedByTime()[l.Partition]
-	lowered := e != nil && l.WrittenMs <= e.GetLoweredMs() && (len(e.GetRaisedAt()) == 0 || l.Offset < e.GetRaisedAt()[l.Partition])
-	return lowered || l.Offset < e.GetTrimmed()[l.Partition] ||
+	purged := e != nil && l.WrittenMs <= e.GetLoweredMs() && (len(e.GetRaisedAt()) == 0 || l.Offset < e.GetRaisedAt()[l.Partition])
+	return purged || l.Offset < e.GetTrimmed()[l.Partition] ||
 		l.Offset < byTime.GetOffset() && l.Copy.GetTimestampMs() < byTime.GetBeforeMs()
 }
 
@@ -62,6 +62,8 @@ type eraser struct {
 	search bool
 	// pending is a result: a letter that stays will be erased when its original expires.
 	pending bool
+	// staying has the queues of the letters that stay.
+	staying map[string]bool
 }
 
 func (e *eraser) run(ctx context.Context) error {
@@ -69,6 +71,7 @@ func (e *eraser) run(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
+	e.staying = make(map[string]bool)
 	until, err := e.findTrimOffset(ctx, ref)
 	if err == nil && until > ref.Partition.LogStart {
 		err = e.trim(ctx, ref, until)
@@ -112,6 +115,7 @@ func (e *eraser) findTrimOffset(ctx context.Context, ref locate.PartitionRef) (u
 	if mustMove && e.search {
 		return max(end, until), nil
 	}
+	clear(e.staying) // None of their letters is below the offset.
 	return until, nil
 }
 
@@ -143,8 +147,10 @@ func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedR
 		}
 		if _, known := retains[l.Queue]; !known {
 			// A recovery without a backup loses the queue, which must still find its letters once it has been recreated.
+			// A job that has waited may be older than the retention when it fails, so its letter expires at its own age.
 			_, exists := e.view.ShareGroup(l.Queue)
-			retains[l.Queue] = !exists || groupconfig.ShareOf(e.view.GroupConfig(l.Queue)).RetainLetters
+			config := groupconfig.ShareOf(e.view.GroupConfig(l.Queue))
+			retains[l.Queue] = !exists || config.RetainLetters || config.Waits()
 		}
 		switch gone := ref.Partition.IsDeleted(l.Offset); {
 		case gone && wasErased(e.letters.Erasure, &l):
@@ -158,7 +164,9 @@ func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedR
 			}
 			compacted[l.Partition][l.Offset] = append(compacted[l.Partition][l.Offset], i)
 		}
-		e.pending = e.pending || fates[i] == stays && wasErased(e.letters.Erasure, &l)
+		if fates[i] == stays {
+			e.pending, e.staying[l.Queue] = e.pending || wasErased(e.letters.Erasure, &l), true
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, redriveIOTimeout)
 	defer cancel()
@@ -185,17 +193,13 @@ func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedR
 
 // trim deletes the letters below an offset, once no helper waits for them.
 func (e *eraser) trim(ctx context.Context, ref locate.PartitionRef, until int64) error {
-	// Each letter below the offset was written after its queue's helper had added the topic.
-	barrierCtx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)
-	defer cancel()
-	if err := e.s.meta.Barrier(barrierCtx); err != nil {
+	view, err := e.findHelpers(ctx)
+	if err != nil {
 		return err
 	}
-	view := e.s.meta.View()
 	for g := range view.ShareGroups("") {
-		helper, ok := view.ShareGroup(share.RedriveGroup(g.Name))
-		if (!ok || !helper.HasTopic(e.letters.UUID)) && slices.ContainsFunc(groupconfig.LetterTopics(view, g), e.isLetterTopic) {
-			return reason.New(reason.ReplicaNotReady, "the redrives of queue %q do not consume the topic yet", g.Name)
+		if !e.hasHelper(view, g.Name) && slices.ContainsFunc(groupconfig.LetterTopics(view, g), e.isLetterTopic) {
+			return errNoHelper(g.Name)
 		}
 		if share.IsRedriveGroup(g.Name) && g.HasTopic(e.letters.UUID) {
 			if err := e.drain(ctx, view, g.Name, ref, until); err != nil {
@@ -203,11 +207,43 @@ func (e *eraser) trim(ctx context.Context, ref locate.PartitionRef, until int64)
 			}
 		}
 	}
-	ctx, cancel = context.WithTimeout(ctx, routing.DefaultDeadline)
+	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)
 	defer cancel()
 	trim := &metav1.TrimPartition{PartitionId: ref.Partition.ID, LogStartOffset: until, TimeMs: clustertime.Now().UnixMilli()}
-	_, err := e.s.cfg.Commands.Propose(ctx, fsm.NewCommand(trim))
+	_, err = e.s.cfg.Commands.Propose(ctx, fsm.NewCommand(trim))
 	return err
+}
+
+// findHelpers returns a view with the helpers of all letters that must move. A queue's helper adds the topic before the
+// first letter is written, but a recovery without a backup loses it, and nothing would then append its letters again.
+func (e *eraser) findHelpers(ctx context.Context) (*fsm.View, error) {
+	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)
+	defer cancel()
+	queues := slices.Sorted(maps.Keys(e.staying))
+	for _, queue := range queues {
+		if _, err := e.s.subscribeHelper(ctx, share.RedriveGroup(queue), e.letters); err != nil {
+			return nil, err
+		}
+	}
+	if err := e.s.meta.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	view := e.s.meta.View()
+	for _, queue := range queues {
+		if !e.hasHelper(view, queue) { // The sweep has deleted it in the meantime.
+			return nil, errNoHelper(queue)
+		}
+	}
+	return view, nil
+}
+
+func (e *eraser) hasHelper(view *fsm.View, queue string) bool {
+	helper, ok := view.ShareGroup(share.RedriveGroup(queue))
+	return ok && helper.HasTopic(e.letters.UUID)
+}
+
+func errNoHelper(queue string) error {
+	return reason.New(reason.ReplicaNotReady, "the redrives of queue %q do not consume the topic yet", queue)
 }
 
 func (e *eraser) isLetterTopic(t *fsm.Topic) bool { return t.UUID == e.letters.UUID }

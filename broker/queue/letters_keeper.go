@@ -36,7 +36,7 @@ type keptTopic struct {
 	// searchUntil is zero unless erased letters may be anywhere in the topic. A letter that was being written during a
 	// request can arrive until that time.
 	searchUntil time.Time
-	// pending is set if a lowered limit applies to letters whose originals still exist.
+	// pending is set if a purge applies to letters whose originals still exist.
 	pending   bool
 	restUntil time.Time
 }

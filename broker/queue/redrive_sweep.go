@@ -10,7 +10,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/shard/share"
 )
 
 // SweepRedrives deletes the helper queues of deleted queues, once the letters that they have covered are gone. Until then, a
@@ -51,7 +50,7 @@ func (s *Service) evictOrphan(ctx context.Context) bool {
 
 // isOrphan reports whether a share group is the helper of a deleted queue.
 func isOrphan(view *fsm.View, g *fsm.ShareGroup) bool {
-	queue, isHelper := strings.CutSuffix(g.Name, share.RedriveGroup(""))
+	queue, isHelper := strings.CutSuffix(g.Name, fsm.RedriveSuffix)
 	_, exists := view.ShareGroup(queue)
 	return isHelper && !exists
 }

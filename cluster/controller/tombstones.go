@@ -15,7 +15,7 @@ import (
 // replaced objects during the grace period, and a recovery restores the manifest of the last backup. The tombstones
 // therefore stay for two grace periods, and until a backup includes the pass that removed the older values.
 func planTombstoneExpiry(view, backup *fsm.View, since *partitionTimes, nowMs int64, objectGrace time.Duration) []*metav1.Command {
-	if backup == nil {
+	if backup == nil || view.TombstonesPaused(nowMs) {
 		return nil
 	}
 	var commands []*metav1.Command

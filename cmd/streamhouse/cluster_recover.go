@@ -499,7 +499,7 @@ func (a *app) printRetentionWarnings(j *recoverJSON) {
 	}
 	for _, t := range j.Topics {
 		if limits := t.LiftedLimits; limits != nil && !fsm.IsLetterTopic(t.Topic) { // Dead letters follow the limits of their topic.
-			a.logf("to return to the limits in the backup, run: streamhouse topic alter %s --config %s=%s --config %s=%s --execute", t.Topic,
+			a.logf("to return to the limits in the backup, run: streamhouse topic alter %s --config %s=%s --config %s=%s", t.Topic,
 				fsm.ConfigRetentionMs, limits[fsm.ConfigRetentionMs], fsm.ConfigRetentionBytes, limits[fsm.ConfigRetentionBytes])
 		}
 	}

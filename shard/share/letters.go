@@ -53,7 +53,7 @@ func (c *conditions) lacksLetterTopic() bool {
 }
 
 // discardUnstorableLocked settles the dead records that have been deleted while they had no topic for their letters.
-// Those would have no copy anymore, and the records would fill the partition.
+// Their letters could no longer have copies, and the dead records would fill the partition.
 func (q *queue) discardUnstorableLocked() error {
 	if q.draft.index.counts.Dead == 0 || !q.lacksLetterTopic() {
 		return nil

@@ -1479,7 +1479,7 @@ type LetterErasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The highest offset to which a client has trimmed each partition, by its number.
 	Trimmed map[int32]int64 `protobuf:"bytes,1,rep,name=trimmed,proto3" json:"trimmed,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// When retention.ms was last lowered, or 0.
+	// When retention.ms was last lowered to purge the topic, or 0.
 	LoweredMs int64 `protobuf:"varint,2,opt,name=lowered_ms,json=loweredMs,proto3" json:"lowered_ms,omitempty"`
 	// The trims for which a client has named a time, by partition number. They are not part of trimmed.
 	TrimmedByTime map[int32]*TimedTrim `protobuf:"bytes,3,rep,name=trimmed_by_time,json=trimmedByTime,proto3" json:"trimmed_by_time,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
