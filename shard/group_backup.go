@@ -85,11 +85,17 @@ func (s *Shard) backUpGroups(ctx context.Context, recoveryID string, previousInd
 
 // awaitPlainOutputs protects an application without transactions, which commits its input after it has written the
 // output. Nothing shows where that output is, so all records must be uploaded.
+//
+// If the wait fails, the backup goes ahead. One shard without a quorum would otherwise stop all backups, and a group
+// that has none skips its whole backlog after a recovery.
 func (s *Shard) awaitPlainOutputs(ctx context.Context) error {
 	if s.cfg.Metadata.View().FeatureLevel() < fsm.FeatureLevelQueues {
 		return nil
 	}
-	return s.awaitAllUploads(ctx)
+	if err := s.awaitAllUploads(ctx); err != nil && ctx.Err() == nil {
+		s.log.Warn("some records are not uploaded; backing up consumer group offsets that may be ahead of them", "error", err)
+	}
+	return ctx.Err()
 }
 
 // backUpGroupsAfter is like backUpGroups, and also calls await between reading the offsets and writing them.
@@ -107,7 +113,7 @@ func (s *Shard) backUpGroupsAfter(
 		}
 	}
 	if err := await(ctx); err != nil {
-		return saved, fmt.Errorf("wait for the upload of earlier records: %w", err)
+		return saved, err
 	}
 	var data bytes.Buffer
 	if err := sn.write(&data); err != nil {

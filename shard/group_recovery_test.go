@@ -47,26 +47,29 @@ func TestRecoveryKeepsKafkaOffsets(t *testing.T) {
 	})
 }
 
-// An application commits its input after it has written the output, which may be in any shard.
+// An application commits its input after it has written the output, which may be in any shard. A shard
+// that cannot upload delays the backup only for a while.
 func TestOffsetBackupWaitsForTheRecordsOfAllShards(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		backups := [2]*fakeGroupBackups{{}, {}}
-		c := newTwoShards(t, func(cfg *Config) { cfg.Groups = backups[cfg.Shard] })
-		c.storeDown.Store(true)
-		owner, other := c.owner()
-		owner.store(numbered(t, 0))
-		name := "g"
-		commit := func() error {
-			return other.shard.groups.CommitOffsets(t.Context(), name, group.Committer{}, []group.Offset{{PartitionID: moving, Offset: 1}})
-		}
-		for i := 0; commit() != nil; i++ { // The shard coordinates only some of the names.
-			require.Less(t, i, 100)
-			name += "g"
-		}
-		saved := func() bool { return backups[other.shard.Number()].data.Load() != nil }
-		require.Never(t, saved, 10*time.Second, 10*time.Millisecond)
-		c.storeDown.Store(false)
-		require.Eventually(t, saved, 5*time.Minute, 10*time.Millisecond)
-	})
+	for uploads, limit := range map[bool]time.Duration{true: 40 * time.Second, false: 2 * time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			backups := [2]*fakeGroupBackups{{}, {}}
+			c := newTwoShards(t, func(cfg *Config) { cfg.Groups = backups[cfg.Shard] })
+			c.storeDown.Store(true)
+			owner, other := c.owner()
+			owner.store(numbered(t, 0))
+			name := "g"
+			commit := func() error {
+				return other.shard.groups.CommitOffsets(t.Context(), name, group.Committer{}, []group.Offset{{PartitionID: moving, Offset: 1}})
+			}
+			for i := 0; commit() != nil; i++ { // The shard coordinates only some of the names.
+				require.Less(t, i, 100)
+				name += "g"
+			}
+			saved := func() bool { return backups[other.shard.Number()].data.Load() != nil }
+			require.Never(t, saved, 10*time.Second, 10*time.Millisecond)
+			c.storeDown.Store(!uploads)
+			require.Eventually(t, saved, limit, 10*time.Millisecond)
+		})
+	}
 }
