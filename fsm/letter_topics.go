@@ -101,10 +101,10 @@ func (m *mutation) shareLimits(t *Topic) {
 	m.shareLimits(&letters)
 }
 
-// Purges reports whether a change of a topic's configs is a request to empty it, which Kafka's users make by lowering
-// retention.ms to less than an hour. Any other limit concerns only finished records, as it would if the topic had always
-// had it. The return from a temporary raise must not discard the letters that the raise was meant to protect.
-func Purges(before, after *Topic) bool {
+// purges reports whether a change of a topic's configs is a request to empty it, which Kafka's users make by lowering
+// retention.ms to less than an hour. Any other limit concerns only finished records, as if the topic had always had
+// it. The return from a temporary raise must not discard the letters that the raise was meant to protect.
+func purges(before, after *Topic) bool {
 	from, to := before.EffectiveConfig().RetentionMs, after.EffectiveConfig().RetentionMs
 	return isLowerLimit(to, from) && to < hourMs
 }
@@ -115,7 +115,7 @@ func (m *mutation) notePurge(before, after *Topic, nowMs int64) {
 	from, to := before.EffectiveConfig().RetentionMs, after.EffectiveConfig().RetentionMs
 	letters, ok := m.LetterTopic(after)
 	switch {
-	case Purges(before, after):
+	case purges(before, after):
 		m.editErasure(after, func(e *metav1.LetterErasure) { e.LoweredMs, e.RaisedAt = max(e.GetLoweredMs(), nowMs), nil })
 	case ok && isLowerLimit(from, to) && letters.Erasure.GetLoweredMs() != 0 && len(letters.Erasure.GetRaisedAt()) == 0:
 		starts := make(map[int32]int64)

@@ -309,10 +309,14 @@ func TestLettersOfAnUnknownQueueDoNotExpireWithTheirOriginals(t *testing.T) {
 
 func TestLetterOfAJobThatMayHaveWaitedOutlivesItsOriginal(t *testing.T) {
 	onLeader(t, func(t *testing.T, f *fixture) {
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "jobs", SetConfig: configs{fsm.ConfigRetentionMs: "180000"}}))
 		f.failInTurn(configs{groupconfig.DelayEnable: "true"})
 		f.deleteJobs(f.ids[1], 1, false)
 		f.runKeeper()
 		require.Equal(t, []string{"a", "b", "c"}, f.readableLetters("jobs"))
+		f.advance(time.Minute)
+		f.runKeeper()
+		require.Equal(t, []string{"b", "c"}, f.readableLetters("jobs"), "the letter is older than the retention")
 	})
 }
 

@@ -133,29 +133,42 @@ func (e *eraser) fatesOfBatch(ctx context.Context, b record.Batch) ([]fate, erro
 	return e.fatesOf(ctx, records)
 }
 
+// ageLimitMs returns the age up to which a queue's letter stays after retention has deleted its original. A move does
+// not restart that age.
+func (e *eraser) ageLimitMs(queue string) int64 {
+	_, exists := e.view.ShareGroup(queue)
+	switch config, limits := groupconfig.ShareOf(e.view.GroupConfig(queue)), e.jobs.EffectiveConfig(); {
+	case config.RetainLetters:
+		return limits.WaitingRetentionMs()
+	// A recovery without a backup loses the queue, which must still find its letters once it has been recreated. A job
+	// that has waited may be older than the retention when it fails, and nobody would have time to redrive it.
+	case !exists || config.Waits():
+		return limits.RetentionMs
+	default:
+		return 0
+	}
+}
+
 // fatesOf reads the job topic only where it has been compacted.
 func (e *eraser) fatesOf(ctx context.Context, records []*streamhousev1.ConsumedRecord) ([]fate, error) {
 	fates := make([]fate, len(records))
 	compacted := make(map[int32]map[int64][]int) // the indexes of the letters, by the partition and the offset of their original
-	limitMs, nowMs := e.jobs.EffectiveConfig().WaitingRetentionMs(), clustertime.Now().UnixMilli()
-	retains := make(map[string]bool)
+	limitsMs, nowMs := make(map[string]int64), clustertime.Now().UnixMilli()
 	for i, r := range records {
 		l, isLetter := deadletter.Parse(r)
 		ref, ok := partitionByNumber(e.view, e.jobs, l.Partition)
 		if !isLetter || !ok {
 			continue
 		}
-		if _, known := retains[l.Queue]; !known {
-			// A recovery without a backup loses the queue, which must still find its letters once it has been recreated.
-			// A job that has waited may be older than the retention when it fails, so its letter expires at its own age.
-			_, exists := e.view.ShareGroup(l.Queue)
-			config := groupconfig.ShareOf(e.view.GroupConfig(l.Queue))
-			retains[l.Queue] = !exists || config.RetainLetters || config.Waits()
+		limitMs, known := limitsMs[l.Queue]
+		if !known {
+			limitMs = e.ageLimitMs(l.Queue)
+			limitsMs[l.Queue] = limitMs
 		}
 		switch gone := ref.Partition.IsDeleted(l.Offset); {
 		case gone && wasErased(e.letters.Erasure, &l):
 			fates[i] = erased
-		case gone && (!retains[l.Queue] || limitMs != fsm.Unlimited && nowMs-l.WrittenMs > limitMs):
+		case gone && limitMs != fsm.Unlimited && max(nowMs-l.WrittenMs, 0) >= limitMs:
 			fates[i] = expired
 		// A mirror does not learn whether compaction or retention has removed an original at its source.
 		case !gone && l.Offset < ref.Partition.CompactedEnd && l.Offset >= e.view.MirroredEnd(ref.Partition):

@@ -246,7 +246,7 @@ func undeliveredError(r client.RedriveResult) error {
 		return nil
 	}
 	return fmt.Errorf("%s cannot be delivered, because neither the original nor a copy is left; no later redrive covers the letters; "+
-		"a trim or a lower retention erases copies, and a named topic gets them only with %s=true",
+		"a trim or a purge erases copies, and a named topic gets them only with %s=true",
 		output.Count(r.Deleted, "job"), groupconfig.DeadLetterCopy)
 }
 
