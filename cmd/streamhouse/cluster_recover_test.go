@@ -84,7 +84,7 @@ func TestRecoverSaysWhatTheBackupMayHaveMissed(t *testing.T) {
 	a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
 	require.NoError(t, a.writeRecovery(output.Table, newRecoverJSON(recovery.Cluster{}, plan, false)))
 	for _, want := range []string{
-		"retention unlimited", "topic alter t --config retention.ms=60000 --config retention.bytes=-1 --execute", "so far that is 10m",
+		"retention unlimited", "topic alter t --config retention.ms=60000 --config retention.bytes=-1\n", "so far that is 10m",
 		"ACLs are those of the metadata backup from 2026-03-04T05:06:07",
 	} {
 		require.Contains(t, out.String(), want)
