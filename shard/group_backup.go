@@ -75,12 +75,8 @@ type groupBackup struct {
 
 // backUpGroups writes the committed offsets to the object store. The backup is a shard snapshot that contains only the
 // offsets and the custody of the slots that have moved.
-//
-// If a transaction has committed offsets since the backup at previousIndex, the new backup waits until the records of
-// that transaction are in the object store. A recovery could otherwise restore the offsets but lose the records, and
-// the group would skip the input from which they were computed.
-func (s *Shard) backUpGroups(ctx context.Context, recoveryID string, previousIndex uint64) (groupBackup, error) {
-	return s.backUpGroupsAfter(ctx, recoveryID, previousIndex, func(context.Context) error { return nil })
+func (s *Shard) backUpGroups(ctx context.Context, recoveryID string) (groupBackup, error) {
+	return s.backUpGroupsAfter(ctx, recoveryID, 0, func(context.Context) error { return nil })
 }
 
 // awaitPlainOutputs protects an application without transactions, which commits its input after it has written the
@@ -99,6 +95,10 @@ func (s *Shard) awaitPlainOutputs(ctx context.Context) error {
 }
 
 // backUpGroupsAfter is like backUpGroups, and also calls await between reading the offsets and writing them.
+//
+// If a transaction has committed offsets since the backup at previousIndex, the new backup waits until the records of
+// that transaction are in the object store. A recovery could otherwise restore the offsets but lose the records, and
+// the group would skip the input from which they were computed.
 func (s *Shard) backUpGroupsAfter(
 	ctx context.Context, recoveryID string, previousIndex uint64, await func(context.Context) error,
 ) (saved groupBackup, err error) {

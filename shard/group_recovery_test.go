@@ -26,7 +26,7 @@ func TestRecoveryKeepsKafkaOffsets(t *testing.T) {
 			require.NoError(t, n.shard.groups.CommitKafka(t.Context(), name, classic.MemberRef{Generation: -1}, offsets))
 		}
 		n.run(heartbeat("members", "a", 0, 1))
-		_, err := n.shard.backUpGroups(t.Context(), "", 0)
+		_, err := n.shard.backUpGroups(t.Context(), "")
 		require.NoError(t, err)
 
 		for range 2 {

@@ -178,7 +178,7 @@ func TestSourceKeepsItsBackupsUntilTheDestinationHasSavedTheSlot(t *testing.T) {
 		c := newTwoShards(t, func(cfg *Config) { neverUpload(cfg); cfg.Groups = backups })
 		from, to := c.nodes[0], c.nodes[1]
 		backUp := func(n *node) {
-			saved, err := n.shard.backUpGroups(t.Context(), "", 0)
+			saved, err := n.shard.backUpGroups(t.Context(), "")
 			require.NoError(t, err)
 			require.NoError(t, n.shard.pruneGroupBackups(t.Context(), &saved))
 		}

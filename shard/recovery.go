@@ -217,7 +217,7 @@ func (s *Shard) backUpRestoredGroups(ctx context.Context, view *fsm.View) error 
 	if s.cfg.Groups == nil || len(view.SlotsOf(s.cfg.Shard)) == 0 {
 		return nil
 	}
-	_, err := s.backUpGroups(ctx, view.RecoveryID(), 0)
+	_, err := s.backUpGroups(ctx, view.RecoveryID())
 	return err
 }
 

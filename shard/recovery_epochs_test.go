@@ -114,7 +114,7 @@ func TestOffsetsFromEarlierRecoveryEpoch(t *testing.T) {
 				n := newBackedUpNode(t, m, bucket)
 				require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: remotePartition, Offset: 100}}))
 				require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "slow", group.Committer{}, []group.Offset{{PartitionID: remotePartition, Offset: 3}}))
-				_, err := n.shard.backUpGroups(t.Context(), "", 0)
+				_, err := n.shard.backUpGroups(t.Context(), "")
 				require.NoError(t, err)
 				n.shutDown()
 

@@ -219,10 +219,10 @@ func TestOffsetBackupWaitsForTheOutputs(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		_, err = n.shard.backUpGroups(ctx, "", 0)
+		_, err = n.shard.backUpGroups(ctx, "")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NoError(t, n.shard.AwaitTransactions(t.Context(), StageFlushed, ""))
-		_, err = n.shard.backUpGroups(t.Context(), "", 0)
+		_, err = n.shard.backUpGroups(t.Context(), "")
 		require.NoError(t, err)
 		require.Equal(t, []int64{2}, backups.ends, "the record and its marker")
 	})
