@@ -50,7 +50,7 @@ func (l *Ledger) emptyTrash(ctx context.Context) error {
 	return err
 }
 
-// checkDrained returns an error unless the queue consumes both topics and has no lag.
+// checkDrained returns an error unless the queue consumes both topics and has no lag, and the worker knows that.
 func (l *Ledger) checkDrained(ctx context.Context, end *ending) error {
 	n := l.anyNode()
 	end.incarnations, end.dropped = make(map[string]string), make(map[string]int)
@@ -69,6 +69,10 @@ func (l *Ledger) checkDrained(ctx context.Context, end *ending) error {
 		d := p.GetDropped()
 		end.dropped[p.GetTopic()] += int(d.GetFailed() + d.GetDeleted() + d.GetCompacted() + d.GetSkipped())
 		end.droppedLetters -= int(d.GetDeleted())
+	}
+	settling := 0
+	if l.update(func() { settling = l.settling }); settling > 0 {
+		return errors.New("the worker has not recorded its last settlement yet")
 	}
 	l.cfg.Logf("drained: %v, %v", resp.GetPartitions(), err)
 	return err

@@ -66,6 +66,8 @@ type Ledger struct {
 	subscribed map[string]bool
 	// finishing makes the worker accept everything.
 	finishing bool
+	// settling counts the settlements that a node may have applied, but whose results are not recorded yet.
+	settling int
 }
 
 // New returns a Ledger whose queue does not exist yet.
@@ -222,7 +224,9 @@ func (l *Ledger) Work(ctx context.Context) error {
 		return err
 	}
 	req, jobs := &streamhousev1.SettleRequest{Queue: Queue}, []*job{}
+	defer l.update(func() { l.settling-- })
 	l.update(func() {
+		l.settling++
 		for _, d := range resp.GetDeliveries() {
 			if j := l.deliver(d.GetTopic(), d.GetRecord(), begin); j != nil {
 				jobs, req.Settlements = append(jobs, j), append(req.Settlements, l.decideLocked(j, d.GetReceipt()))
