@@ -196,8 +196,8 @@ func (l *load) waitMore(more int64) {
 }
 
 // finish waits for the cluster to be in sync, stops all clients, reads everything back through each node, and checks
-// the history. It returns the number of acknowledged records.
-func (l *load) finish() int64 {
+// the history.
+func (l *load) finish() {
 	l.t.Helper()
 	l.c.WaitInSync(syncTimeout)
 	l.waitMore(20) // let clients that are in backoff retry
@@ -211,8 +211,10 @@ func (l *load) finish() int64 {
 	defer l.mu.Unlock()
 	l.t.Logf("%d records acknowledged to the client's producers and %d in batches: %d lost, duplicated, reordered or otherwise wrong; outcomes %v, slowest record %v; %s",
 		l.acked.Load(), l.ledger.Acked(), violations, l.outcomes, l.slowest.Round(time.Millisecond), l.group)
-	return l.acked.Load() + l.ledger.Acked()
 }
+
+// totalAcked returns the number of acknowledged records of all clients.
+func (l *load) totalAcked() int64 { return l.acked.Load() + l.ledger.Acked() }
 
 // check reads everything back through each running node and checks the history. It returns the number of violations.
 func (l *load) check() (violations int) {
