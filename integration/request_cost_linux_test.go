@@ -34,6 +34,8 @@ const (
 	costCapBytes = 640 << 20
 	// costSampleRate is the number of shapes of which CI sends one.
 	costSampleRate = 24
+	// costTimeout allows for a request that deletes 100,000 groups, each with an entry in the log.
+	costTimeout = 10 * time.Minute
 	// costName is the name of a topic and of a consumer group that exist.
 	costName = "t"
 )
@@ -202,7 +204,7 @@ func (n *costNode) prepare() {
 func (n *costNode) peakBytes(s shape) int {
 	n.t.Helper()
 	n.prepare()
-	ctx, cancel := context.WithTimeout(n.t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(n.t.Context(), costTimeout)
 	defer cancel()
 	const resetPeak = "5" // see proc_pid_clear_refs(5)
 	require.NoError(n.t, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.Process().PID()), []byte(resetPeak), 0o600))

@@ -182,7 +182,12 @@ func passesFilter(filter []string, value string) bool {
 // Unlike in Kafka, any node accepts the request.
 func (c *requestContext) deleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrDeleteGroupsResponse()
+	seen := make(map[string]bool)
 	for _, name := range r.Groups {
+		if seen[name] { // Kafka returns one result for each group, and every deletion takes an entry in the log.
+			continue
+		}
+		seen[name] = true
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		err := c.deleteGroup(ctx, name)
 		out.Group, out.ErrorCode, out.ErrorMessage = name, groupCode(err), c.message(ctx, err)

@@ -82,3 +82,14 @@ func TestDeletedOffsetsAreSaved(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, offsets, restored)
 }
+
+func TestRepeatedGroupIsDeletedOnce(t *testing.T) {
+	f, coordinator := newGroupFixture(t)
+	topic, _ := f.Meta.View().Topic("t")
+	offsets := []group.Offset{{PartitionID: topic.PartitionIDs[0], Offset: 3}}
+	require.NoError(t, coordinator.CommitOffsets(t.Context(), "g", group.Committer{}, offsets))
+
+	res := &kmsg.DeleteGroupsResponse{}
+	roundTrip(t, f.dial(t), &kmsg.DeleteGroupsRequest{Groups: []string{"g", "missing", "g"}}, res)
+	require.Equal(t, []kmsg.DeleteGroupsResponseGroup{{Group: "g"}, {Group: "missing", ErrorCode: codeGroupNotFound}}, res.Groups)
+}
