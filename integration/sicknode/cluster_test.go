@@ -51,7 +51,8 @@ func startCluster(tb testing.TB, r row) *cluster {
 	tb.Helper()
 	flags := map[string]string{"disk-min-free": "0", "http-api": "true"}
 	maps.Copy(flags, r.flags)
-	c := &cluster{tb: tb, row: r, Cluster: harness.NewCluster(tb, harness.Options{Hosts: true, Plaintext: !r.tls, Flags: flags})}
+	options := harness.Options{Hosts: true, Plaintext: !r.tls, Flags: flags, DataDir: r.dataDir}
+	c := &cluster{tb: tb, row: r, Cluster: harness.NewCluster(tb, options)}
 	c.n1, c.n2, c.n3 = c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.kafkaAddrs, c.cli, c.statusLog = c.ListenKafka(), harness.Binary(tb), c.createLog("status")
 	c.injectFault = func() { r.inject(c) }

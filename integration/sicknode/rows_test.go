@@ -38,6 +38,9 @@ type row struct {
 	// alerts must be active while the situation lasts. Those in tolerated may be, depending on timing, and no others.
 	alerts    []alert
 	tolerated []string
+
+	// dataDir, if set, takes the data directories off the machine's disk.
+	dataDir func(node string) string
 }
 
 // alert identifies an active alert. In an expectation, an empty label matches every value.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
@@ -32,6 +34,7 @@ func TestSickNode(t *testing.T) {
 	for _, r := range rows {
 		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
+			r.dataDir = dataInMemory(t)
 			c := startCluster(t, r)
 			c.startWriters(time.Second)
 			prometheus := harness.StartPrometheus(t, c.Cluster, harness.PrometheusOptions{
@@ -67,6 +70,16 @@ func TestSickNode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// dataInMemory gives the nodes disks that are really healthy. On the machine's disk, which all rows share, one stall
+// raises LogWriteSlow for five minutes. The rows with a sick disk replace that of n1.
+func dataInMemory(t *testing.T) func(node string) string {
+	t.Helper()
+	dir := t.TempDir()
+	require.NoError(t, unix.Mount("healthy", dir, "tmpfs", 0, ""))
+	t.Cleanup(func() { assert.NoError(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+	return func(node string) string { return filepath.Join(dir, node) }
 }
 
 // hold keeps the situation in place, and checks that no leadership returns to a node that has yielded.
