@@ -33,6 +33,8 @@ func TestRateLimit(t *testing.T) {
 	for name, b := range map[string]object.Bucket{"directory": directory, "s3": s3} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				// A directory's first upload removes old temporary files. On the bubble's clock, those of the others look old.
+				require.NoError(t, b.Put(t.Context(), "first", strings.NewReader("x"), 1))
 				reg := prometheus.NewRegistry()
 				b := object.WithRetry(object.WithMetrics(b, object.NewMetrics(reg)), object.RetryConfig{Tries: 1, IdleTimeout: time.Second})
 				limit, start := object.NewRateLimit(rate), time.Now()
