@@ -30,18 +30,19 @@ func TestKillEveryFiveSeconds(t *testing.T) {
 	kills := 0
 	tick := time.NewTicker(killInterval)
 	defer tick.Stop()
-	// The rate depends on the machine and on the tests that share it, so the kills go on until there are enough records.
+	// The rate depends on the machine and on the other tests, so the kills continue until there are enough records.
 	start := time.Now()
-	for ; time.Since(start) < duration || l.totalAcked() < minRecords; kills++ {
-		require.Less(t, time.Since(start), 3*duration, "only %d of %d records were acknowledged", l.totalAcked(), minRecords)
+	for ; time.Since(start) < duration || l.totalAcked() < minRecords && time.Since(start) < 3*duration; kills++ {
 		<-tick.C
 		fault := &harness.Kill{Nodes: victims[kills%len(victims)]}
 		require.NoError(t, fault.Start())
 		holdFault(500 * time.Millisecond)
 		require.NoError(t, fault.Heal())
 	}
-	t.Logf("%d kills in %v, %d records acknowledged", kills, time.Since(start).Round(time.Second), l.totalAcked())
+	total := l.totalAcked()
+	t.Logf("%d kills in %v, %d records acknowledged", kills, time.Since(start).Round(time.Second), total)
 	l.finish()
+	require.GreaterOrEqual(t, total, minRecords)
 	m.stop()
 }
 

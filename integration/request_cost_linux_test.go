@@ -34,8 +34,6 @@ const (
 	costCapBytes = 640 << 20
 	// costSampleRate is the number of shapes of which CI sends one.
 	costSampleRate = 24
-	// costTimeout allows for a request that deletes 100,000 groups, each with an entry in the log.
-	costTimeout = 10 * time.Minute
 	// costName is the name of a topic and of a consumer group that exist.
 	costName = "t"
 )
@@ -77,6 +75,14 @@ type shape struct {
 	// send sends a request with at most that many elements, padded to the size limit. If the node rejects the request for
 	// its cost, send returns the number of elements to try next, and otherwise 0.
 	send func(ctx context.Context, n *costNode, elements int) (next int)
+}
+
+// timeout returns how long the node may take to respond.
+func (s shape) timeout() time.Duration {
+	if strings.HasPrefix(s.name, "DeleteGroups ") && strings.HasSuffix(s.name, string(distinctElements)) {
+		return 10 * time.Minute // The request names 100,000 groups, and even a missing one takes an entry in the log.
+	}
+	return 2 * time.Minute
 }
 
 // regressionShapes matches the shapes that CI always sends, because they have once taken hundreds of megabytes.
@@ -204,7 +210,7 @@ func (n *costNode) prepare() {
 func (n *costNode) peakBytes(s shape) int {
 	n.t.Helper()
 	n.prepare()
-	ctx, cancel := context.WithTimeout(n.t.Context(), costTimeout)
+	ctx, cancel := context.WithTimeout(n.t.Context(), s.timeout())
 	defer cancel()
 	const resetPeak = "5" // see proc_pid_clear_refs(5)
 	require.NoError(n.t, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.Process().PID()), []byte(resetPeak), 0o600))

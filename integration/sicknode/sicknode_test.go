@@ -77,7 +77,7 @@ func TestSickNode(t *testing.T) {
 func dataInMemory(t *testing.T) func(node string) string {
 	t.Helper()
 	dir := t.TempDir()
-	require.NoError(t, unix.Mount("healthy", dir, "tmpfs", 0, ""))
+	require.NoError(t, unix.Mount("healthy", dir, "tmpfs", 0, "size=4g"))
 	t.Cleanup(func() { assert.NoError(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 	return func(node string) string { return filepath.Join(dir, node) }
 }
