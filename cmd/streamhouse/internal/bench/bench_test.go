@@ -58,11 +58,11 @@ func TestProduceAndConsume(t *testing.T) {
 	require.EqualValues(t, 300_000, bytes)
 
 	m = bench.NewMeter()
-	_, err = bench.Consume(t.Context(), dial, bench.Load{Topic: "t", Records: 10, Clients: 1}, m)
+	_, err = bench.Consume(t.Context(), dial, bench.Load{Topic: "t", Records: 10, Clients: 3}, m)
 	require.NoError(t, err)
-	records, _ = m.Totals()
-	require.GreaterOrEqual(t, records, int64(10))
-	require.Less(t, records, int64(3000))
+	records, bytes = m.Totals()
+	require.EqualValues(t, 10, records)
+	require.EqualValues(t, 1000, bytes)
 }
 
 // The benchmark stops at the end offset, even if compaction removes the record before it.
