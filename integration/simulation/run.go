@@ -286,7 +286,7 @@ func (s *sim) prepare(ctx context.Context) error {
 	return nil
 }
 
-// checkHealthy returns nil if all nodes are ready, and every shard has a leader and a voter on each node.
+// checkHealthy returns nil if all nodes are ready, and every Raft group has a leader and a voter on each node.
 func (s *sim) checkHealthy(ctx context.Context) error {
 	if err := s.c.Ready(ctx); err != nil {
 		return err
@@ -294,6 +294,16 @@ func (s *sim) checkHealthy(ctx context.Context) error {
 	resp, err := s.clients[0].cluster.GetClusterStatus(ctx, &streamhousev1.GetClusterStatusRequest{})
 	if err != nil {
 		return err
+	}
+	// A node whose metadata replica was replaced is ready before that replica votes. The loss of another node would then
+	// leave the group without a majority.
+	for _, n := range resp.GetNodes() {
+		if n.GetMetadataRole() != "voter" {
+			return fmt.Errorf("%s is not a voter of the metadata group", n.GetNodeId())
+		}
+	}
+	if voters := int(resp.GetMetadataVoters()); voters != s.nodes {
+		return fmt.Errorf("the metadata group has %d voters", voters)
 	}
 	if len(resp.GetShards()) == 0 {
 		return errors.New("no shards yet")

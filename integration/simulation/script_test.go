@@ -2,7 +2,10 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -185,5 +188,26 @@ func TestCorruptLogEntryIsNotServed(t *testing.T) {
 		s.trace.Event(target.ID, "flipped a bit of the first record in the log")
 		_, _ = s.readOnce(ctx, s.clients[r.third], 0, 0, 0) // the history records the outcome
 		s.must(pause.For(ctx, 3*time.Second))
+	})
+}
+
+// A node loses only its metadata replica, so that its shard replicas vote at once. After the cluster has become healthy
+// again, the metadata group must survive the loss of its leader.
+func TestReplacedMetadataReplicaVotes(t *testing.T) {
+	runScript(t, func(ctx context.Context, s *scenario) {
+		r := s.assignRoles(ctx)
+		s.kill(r.third)
+		s.must(os.RemoveAll(filepath.Join(s.c.Nodes[r.third].Dir(), "meta")))
+		s.must(s.awaitRecovery(ctx))
+		s.kill(r.metadataLeader)
+		ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+		defer cancel()
+		s.must(retry(ctx, func(ctx context.Context) error {
+			status, err := s.clients[r.third].cluster.GetClusterStatus(ctx, &streamhousev1.GetClusterStatusRequest{})
+			if leader := s.nodeIndex(status.GetMetadataLeader()); err == nil && (leader < 0 || leader == r.metadataLeader) {
+				return errors.New("the metadata group has not elected a new leader")
+			}
+			return err
+		}))
 	})
 }
