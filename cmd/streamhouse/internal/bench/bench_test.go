@@ -33,14 +33,16 @@ func startCluster(t *testing.T, partitions int32) (*clienttest.Cluster, *clientt
 }
 
 func TestProduceAndConsume(t *testing.T) {
+	const written = 6000 // more than one Poll can return, because a consumer counts its last Poll in full
 	cluster, _, dial := startCluster(t, 3)
 	m := bench.NewMeter()
-	load := bench.Load{Topic: "t", Records: 3000, RecordBytes: 100, Clients: 2, Producer: client.ProducerConfig{Compression: client.CompressionZstd}}
+	load := bench.Load{Topic: "t", Records: written, RecordBytes: 100, Clients: 2}
+	load.Producer.Compression = client.CompressionZstd
 	elapsed, err := bench.Produce(t.Context(), dial, load, m)
 	require.NoError(t, err)
 	r := m.Result("produce", elapsed)
-	require.EqualValues(t, 3000, r.Records)
-	require.EqualValues(t, 300_000, r.Bytes)
+	require.EqualValues(t, written, r.Records)
+	require.EqualValues(t, 100*written, r.Bytes)
 	require.Positive(t, r.P50)
 	require.LessOrEqual(t, r.P50, r.P99)
 	require.LessOrEqual(t, r.P99, r.Max)
@@ -48,21 +50,21 @@ func TestProduceAndConsume(t *testing.T) {
 	for p := range 3 {
 		total += len(cluster.Values("t", p))
 	}
-	require.Equal(t, 3000, total)
+	require.Equal(t, written, total)
 
 	m = bench.NewMeter()
 	_, err = bench.Consume(t.Context(), dial, bench.Load{Topic: "t", Clients: 8}, m)
 	require.NoError(t, err)
 	records, bytes := m.Totals()
-	require.EqualValues(t, 3000, records)
-	require.EqualValues(t, 300_000, bytes)
+	require.EqualValues(t, written, records)
+	require.EqualValues(t, 100*written, bytes)
 
 	m = bench.NewMeter()
-	_, err = bench.Consume(t.Context(), dial, bench.Load{Topic: "t", Records: 10, Clients: 3}, m)
+	_, err = bench.Consume(t.Context(), dial, bench.Load{Topic: "t", Records: 10, Clients: 1}, m)
 	require.NoError(t, err)
-	records, bytes = m.Totals()
-	require.EqualValues(t, 10, records)
-	require.EqualValues(t, 1000, bytes)
+	records, _ = m.Totals()
+	require.GreaterOrEqual(t, records, int64(10))
+	require.Less(t, records, int64(written))
 }
 
 // The benchmark stops at the end offset, even if compaction removes the record before it.

@@ -55,7 +55,7 @@ func offsetRanges(ctx context.Context, admin *client.Admin, topic string) (start
 type reader struct {
 	load  Load
 	meter *Meter
-	total *atomic.Int64   // records read by all readers, if the load has a limit
+	total *atomic.Int64   // records read by all readers
 	ends  map[int32]int64 // end offsets of the unfinished partitions
 }
 
@@ -107,10 +107,8 @@ func (r *reader) run(ctx context.Context, c *client.Client, starts map[int32]int
 
 func (r *reader) done() bool { return r.load.Records > 0 && r.total.Load() >= r.load.Records }
 
-// take reports whether one more record belongs to the load. A Poll can return thousands more than the load has left.
-func (r *reader) take() bool { return r.load.Records <= 0 || r.total.Add(1) <= r.load.Records }
-
-// count adds records to the meter. It skips those beyond the load, and beyond the end offsets of their partitions.
+// count adds records to the meter. It skips the records of partitions that have already reached their end offsets.
+// Records beyond the load count too, because the time to fetch them is part of the reported rate.
 func (r *reader) count(records []client.Record) {
 	n, bytes := int64(0), int64(0)
 	for i := range records {
@@ -119,7 +117,7 @@ func (r *reader) count(records []client.Record) {
 		if !unfinished {
 			continue
 		}
-		if rec.Offset < end && r.take() { // compaction may have removed the record before the end
+		if rec.Offset < end { // compaction may have removed the record before the end
 			n++
 			bytes += int64(len(rec.Key) + len(rec.Value))
 		}
@@ -127,5 +125,6 @@ func (r *reader) count(records []client.Record) {
 			delete(r.ends, rec.Partition)
 		}
 	}
+	r.total.Add(n)
 	r.meter.Count(n, bytes)
 }
