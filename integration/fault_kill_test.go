@@ -42,8 +42,8 @@ func TestKillEveryFiveSeconds(t *testing.T) {
 	total := l.totalAcked()
 	t.Logf("%d kills in %v, %d records acknowledged", kills, time.Since(start).Round(time.Second), total)
 	l.finish()
-	require.GreaterOrEqual(t, total, minRecords)
 	m.stop()
+	require.GreaterOrEqual(t, total, minRecords, "too few records were acknowledged")
 }
 
 // holdFault leaves the injected faults in place for d.

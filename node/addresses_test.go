@@ -67,7 +67,7 @@ func TestClusterFormsWithPortZeroEverywhere(t *testing.T) {
 	first.waitReady()
 	second.waitReady()
 
-	// A new cluster of several nodes is ready before it reaches the feature level at which it records Kafka listeners.
+	// A new cluster of several nodes can be ready before its feature level lets it record Kafka listeners.
 	require.True(t, waitFor(func() bool { return n.advertises("kafka") }), "the Kafka listener is not registered")
 	self, _ := n.Metadata().Node("n1")
 	require.Equal(t, map[string]string{"grpc": addrs["grpc"], "http": addrs["http"], "kafka": addrs["kafka"]}, self.Listeners)

@@ -295,15 +295,15 @@ func (s *sim) checkHealthy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A node whose metadata replica was replaced is ready before that replica votes. The loss of another node would then
-	// leave the group without a majority.
+	// A node whose metadata replica was replaced can be ready before that replica votes. The loss of another node would
+	// then leave the metadata group without a majority.
 	for _, n := range resp.GetNodes() {
 		if n.GetMetadataRole() != "voter" {
 			return fmt.Errorf("%s is not a voter of the metadata group", n.GetNodeId())
 		}
 	}
 	if voters := int(resp.GetMetadataVoters()); voters != s.nodes {
-		return fmt.Errorf("the metadata group has %d voters", voters)
+		return fmt.Errorf("the metadata group has %d voters; expected %d", voters, s.nodes)
 	}
 	if len(resp.GetShards()) == 0 {
 		return errors.New("no shards yet")

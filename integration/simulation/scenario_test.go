@@ -18,8 +18,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
-// scenario is a run whose workload and faults follow a fixed script. Each script targets one bug: tools/mutate plants
-// that bug and verifies that the script's test fails.
+// scenario is a run whose workload and faults follow a fixed script. Each script targets one bug. For most scripts,
+// tools/mutate plants that bug and verifies that the script's test fails.
 type scenario struct {
 	*sim
 	nemesis *nemesis

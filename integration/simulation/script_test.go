@@ -191,13 +191,14 @@ func TestCorruptLogEntryIsNotServed(t *testing.T) {
 	})
 }
 
-// A node loses only its metadata replica, so that its shard replicas vote at once. After the cluster has become healthy
+// A node loses only its metadata replica, so that its shard replicas vote immediately. Once the cluster is healthy
 // again, the metadata group must survive the loss of its leader.
 func TestReplacedMetadataReplicaVotes(t *testing.T) {
 	runScript(t, func(ctx context.Context, s *scenario) {
 		r := s.assignRoles(ctx)
 		s.kill(r.third)
-		s.must(os.RemoveAll(filepath.Join(s.c.Nodes[r.third].Dir(), "meta")))
+		dir := filepath.Join(s.c.Nodes[r.third].Dir(), "meta")
+		s.must(os.Rename(dir, dir+".lost")) // unlike a removal, this fails if the directory has another name
 		s.must(s.awaitRecovery(ctx))
 		s.kill(r.metadataLeader)
 		ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
