@@ -110,6 +110,7 @@ func register[I any](s *Server, r route, success *huma.Response, handler func(co
 	r.hasBody = hasBody || r.RawBody != nil
 	s.routes = append(s.routes, r)
 	s.mux.HandleFunc(r.Method+" "+basePath+r.Path, func(w http.ResponseWriter, req *http.Request) {
+		unmarkNames(req, r.fullPath())
 		x := newExchange(s, &r, w, req)
 		x.serve(req.Context(), func(ctx context.Context) error {
 			in, err := decode(ctx, req, x.body)

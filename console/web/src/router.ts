@@ -1,5 +1,5 @@
 import { useEffect, useState } from "preact/hooks";
-import { root } from "./paths";
+import { nameOf, root, segment } from "./paths";
 
 // The URL holds all state that selects what a view shows, so that every view can be linked and reloaded.
 
@@ -23,7 +23,7 @@ export interface Route {
 
 /** href returns the URL of a view. Empty query parameters are omitted. */
 export function href(path: (string | number)[], query: Query = {}): string {
-  return base + path.map(encodeURIComponent).join("/") + search(new URLSearchParams(), query);
+  return base + path.map(segment).join("/") + search(new URLSearchParams(), query);
 }
 
 /** withQuery returns the current URL with some query parameters changed or removed. */
@@ -46,20 +46,12 @@ export function navigate(url: string, mode: "push" | "replace" = "push"): void {
   dispatchEvent(new Event(navigated));
 }
 
-function decode(segment: string): string {
-  try {
-    return decodeURIComponent(segment);
-  } catch {
-    return segment; // a hand-typed URL may contain a lone percent sign
-  }
-}
-
 function currentRoute(): Route {
   // A node with a prefix also serves the page without it.
   if (!location.pathname.startsWith(base)) {
     history.replaceState(null, "", root + location.pathname + location.search + location.hash);
   }
-  const path = location.pathname.slice(base.length).split("/").filter(Boolean).map(decode);
+  const path = location.pathname.slice(base.length).split("/").filter(Boolean).map(nameOf);
   return { path, query: currentQuery() };
 }
 

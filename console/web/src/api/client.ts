@@ -1,5 +1,5 @@
 import createClient from "openapi-fetch";
-import { root } from "../paths";
+import { root, segment } from "../paths";
 import type { paths } from "./schema";
 
 const prefix = `${root}/api/v1`;
@@ -16,6 +16,7 @@ export const consoleClientId = "console";
 export const api = createClient<paths>({
   baseUrl: prefix,
   headers: { "streamhouse-client-id": consoleClientId },
+  pathSerializer: (path, names) => path.replace(/\{(\w+)\}/g, (_, name: string) => segment(String(names[name]))),
   querySerializer: { array: { style: "form", explode: false } },
 });
 

@@ -11,12 +11,8 @@ import { useRestricted, useSession } from "../../session";
 import { TopicNames } from "../groups/list";
 import { countColumns, deadJobs } from "./states";
 
-/** These names cannot be a segment of a path, even if they are encoded, so their queues have no page. */
-const withoutPage = [".", "..", "/"];
-
 function QueueLink({ name, tab, children }: { name: string; tab?: string; children: string }): VNode {
   const text = <Text>{children}</Text>;
-  if (withoutPage.includes(name)) return text;
   return tab ? (
     <a href={href(["queues", name, tab])}>{text}</a>
   ) : (
