@@ -25,7 +25,7 @@ const (
 type ClientOrder int32
 
 const (
-	// Clients with findings come first, and then those with the most bytes per second.
+	// Clients with findings come first, then the rejected ones, and then those with the most bytes per second.
 	ClientOrder_CLIENT_ORDER_UNSPECIFIED ClientOrder = 0
 	ClientOrder_CLIENT_ORDER_NAME        ClientOrder = 1
 	// This order and the following ones put the highest rate first.
@@ -103,7 +103,7 @@ type ListClientsRequest struct {
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
 	// A consumer group or a queue that the client has used.
 	Group string `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
-	// A topic that the client has written, read, or failed to use. Clients then list only this topic.
+	// A topic that the client has named in a request. Clients then list only this topic.
 	Topic string `protobuf:"bytes,5,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Also lists the clients that have gone, if they were active within this time. 0 lists the clients that are
 	// connected or were active in the last minute. The nodes remember seven days, so a longer time counts as that.
@@ -308,8 +308,11 @@ type Client struct {
 	// The consumer groups and queues that the client has used.
 	Groups []string `protobuf:"bytes,14,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Unset if no request of the client has failed.
-	LastError     *ClientError     `protobuf:"bytes,15,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
-	Findings      []*ClientFinding `protobuf:"bytes,16,rep,name=findings,proto3" json:"findings,omitempty"`
+	LastError *ClientError     `protobuf:"bytes,15,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	Findings  []*ClientFinding `protobuf:"bytes,16,rep,name=findings,proto3" json:"findings,omitempty"`
+	// Whether last_error has rejected a write, a read, a login or a permission, and the client has not written or read that
+	// topic since. With a filter by topic, it covers only the errors on that topic.
+	Rejected      bool `protobuf:"varint,17,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -454,6 +457,13 @@ func (x *Client) GetFindings() []*ClientFinding {
 		return x.Findings
 	}
 	return nil
+}
+
+func (x *Client) GetRejected() bool {
+	if x != nil {
+		return x.Rejected
+	}
+	return false
 }
 
 // ClientTotals counts what a client has done since the nodes first saw it.
@@ -694,14 +704,18 @@ func (x *ClientRates) GetThrottled() float64 {
 
 // ClientTopic is a client's use of one topic. A time is 0 if it never happened.
 type ClientTopic struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	WrittenBytes  int64                  `protobuf:"varint,2,opt,name=written_bytes,json=writtenBytes,proto3" json:"written_bytes,omitempty"`
-	LastWriteMs   int64                  `protobuf:"varint,3,opt,name=last_write_ms,json=lastWriteMs,proto3" json:"last_write_ms,omitempty"`
-	ReadBytes     int64                  `protobuf:"varint,4,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
-	LastReadMs    int64                  `protobuf:"varint,5,opt,name=last_read_ms,json=lastReadMs,proto3" json:"last_read_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	WrittenBytes int64                  `protobuf:"varint,2,opt,name=written_bytes,json=writtenBytes,proto3" json:"written_bytes,omitempty"`
+	LastWriteMs  int64                  `protobuf:"varint,3,opt,name=last_write_ms,json=lastWriteMs,proto3" json:"last_write_ms,omitempty"`
+	ReadBytes    int64                  `protobuf:"varint,4,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
+	LastReadMs   int64                  `protobuf:"varint,5,opt,name=last_read_ms,json=lastReadMs,proto3" json:"last_read_ms,omitempty"`
+	// The last request that named the topic without writing or reading it, such as a lookup or a rejected write.
+	LastRequestMs int64 `protobuf:"varint,6,opt,name=last_request_ms,json=lastRequestMs,proto3" json:"last_request_ms,omitempty"`
+	// The last write or read of another topic that had this name, before it was deleted or replaced.
+	LastPredecessorUseMs int64 `protobuf:"varint,7,opt,name=last_predecessor_use_ms,json=lastPredecessorUseMs,proto3" json:"last_predecessor_use_ms,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ClientTopic) Reset() {
@@ -765,6 +779,20 @@ func (x *ClientTopic) GetReadBytes() int64 {
 func (x *ClientTopic) GetLastReadMs() int64 {
 	if x != nil {
 		return x.LastReadMs
+	}
+	return 0
+}
+
+func (x *ClientTopic) GetLastRequestMs() int64 {
+	if x != nil {
+		return x.LastRequestMs
+	}
+	return 0
+}
+
+func (x *ClientTopic) GetLastPredecessorUseMs() int64 {
+	if x != nil {
+		return x.LastPredecessorUseMs
 	}
 	return 0
 }
@@ -855,7 +883,7 @@ type ClientFinding struct {
 	// "producer_churn", "connection_churn", "failing" or "throttled".
 	Kind    string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	SinceMs int64  `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
-	// The evidence, as a clause such as "100% of its requests fail".
+	// The evidence, as a clause such as "it opens 480 connections a minute".
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	// What to do about it, in full sentences.
 	Remedy        string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
@@ -940,7 +968,7 @@ const file_streamhouse_v1_client_proto_rawDesc = "" +
 	"\x05total\x18\x02 \x01(\x05R\x05total\x12#\n" +
 	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12'\n" +
 	"\x0frestarted_nodes\x18\x04 \x03(\tR\x0erestartedNodes\x12)\n" +
-	"\x10overflowed_nodes\x18\x05 \x03(\tR\x0foverflowedNodes\"\xca\x04\n" +
+	"\x10overflowed_nodes\x18\x05 \x03(\tR\x0foverflowedNodes\"\xe6\x04\n" +
 	"\x06Client\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1c\n" +
@@ -961,7 +989,8 @@ const file_streamhouse_v1_client_proto_rawDesc = "" +
 	"\x06groups\x18\x0e \x03(\tR\x06groups\x12:\n" +
 	"\n" +
 	"last_error\x18\x0f \x01(\v2\x1b.streamhouse.v1.ClientErrorR\tlastError\x129\n" +
-	"\bfindings\x18\x10 \x03(\v2\x1d.streamhouse.v1.ClientFindingR\bfindings\"\xec\x02\n" +
+	"\bfindings\x18\x10 \x03(\v2\x1d.streamhouse.v1.ClientFindingR\bfindings\x12\x1a\n" +
+	"\brejected\x18\x11 \x01(\bR\brejected\"\xec\x02\n" +
 	"\fClientTotals\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\x03R\brequests\x12\x16\n" +
 	"\x06errors\x18\x02 \x01(\x03R\x06errors\x12#\n" +
@@ -987,7 +1016,7 @@ const file_streamhouse_v1_client_proto_rawDesc = "" +
 	"\x0fnew_connections\x18\b \x01(\x01R\x0enewConnections\x12#\n" +
 	"\rnew_producers\x18\t \x01(\x01R\fnewProducers\x12\x1c\n" +
 	"\tthrottled\x18\n" +
-	" \x01(\x01R\tthrottled\"\xab\x01\n" +
+	" \x01(\x01R\tthrottled\"\x8a\x02\n" +
 	"\vClientTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rwritten_bytes\x18\x02 \x01(\x03R\fwrittenBytes\x12\"\n" +
@@ -995,7 +1024,9 @@ const file_streamhouse_v1_client_proto_rawDesc = "" +
 	"\n" +
 	"read_bytes\x18\x04 \x01(\x03R\treadBytes\x12 \n" +
 	"\flast_read_ms\x18\x05 \x01(\x03R\n" +
-	"lastReadMs\"\x82\x01\n" +
+	"lastReadMs\x12&\n" +
+	"\x0flast_request_ms\x18\x06 \x01(\x03R\rlastRequestMs\x125\n" +
+	"\x17last_predecessor_use_ms\x18\a \x01(\x03R\x14lastPredecessorUseMs\"\x82\x01\n" +
 	"\vClientError\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +

@@ -1342,7 +1342,7 @@ type GroupPartition struct {
 	// The offset after the last record that is committed or not transactional.
 	HighWatermark int64 `protobuf:"varint,6,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// The number of records between the committed offset and the high watermark. It is counted from the log start offset
-	// if that is higher or no offset is committed.
+	// if that is higher. It is only an upper limit if lag_unknown is set.
 	Lag int64 `protobuf:"varint,7,opt,name=lag,proto3" json:"lag,omitempty"`
 	// The member that owns the partition, or empty if there is no owner.
 	MemberId string `protobuf:"bytes,8,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -1353,7 +1353,10 @@ type GroupPartition struct {
 	// time, and in the responses of older releases.
 	LogEndOffset *int64 `protobuf:"varint,10,opt,name=log_end_offset,json=logEndOffset,proto3,oneof" json:"log_end_offset,omitempty"`
 	// The number of unread offsets that retention has deleted behind a record that a queue keeps. The lag excludes them.
-	Expired       int64 `protobuf:"varint,11,opt,name=expired,proto3" json:"expired,omitempty"`
+	Expired int64 `protobuf:"varint,11,opt,name=expired,proto3" json:"expired,omitempty"`
+	// Whether the partition has records, but no committed offset. A consumer may then have started anywhere, so lag counts
+	// all records of the partition, and lag_seconds is absent.
+	LagUnknown    bool `protobuf:"varint,12,opt,name=lag_unknown,json=lagUnknown,proto3" json:"lag_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1463,6 +1466,13 @@ func (x *GroupPartition) GetExpired() int64 {
 		return x.Expired
 	}
 	return 0
+}
+
+func (x *GroupPartition) GetLagUnknown() bool {
+	if x != nil {
+		return x.LagUnknown
+	}
+	return false
 }
 
 // DeleteGroupRequest names the consumer group to delete.
@@ -1643,7 +1653,7 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\brevoking\x18\b \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\brevoking\x12\x12\n" +
 	"\x04away\x18\t \x01(\bR\x04away\x12\x1a\n" +
 	"\bprotocol\x18\n" +
-	" \x01(\tR\bprotocol\"\x99\x03\n" +
+	" \x01(\tR\bprotocol\"\xba\x03\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12)\n" +
@@ -1657,7 +1667,9 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"lagSeconds\x88\x01\x01\x12)\n" +
 	"\x0elog_end_offset\x18\n" +
 	" \x01(\x03H\x01R\flogEndOffset\x88\x01\x01\x12\x18\n" +
-	"\aexpired\x18\v \x01(\x03R\aexpiredB\x0e\n" +
+	"\aexpired\x18\v \x01(\x03R\aexpired\x12\x1f\n" +
+	"\vlag_unknown\x18\f \x01(\bR\n" +
+	"lagUnknownB\x0e\n" +
 	"\f_lag_secondsB\x11\n" +
 	"\x0f_log_end_offset\"*\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +

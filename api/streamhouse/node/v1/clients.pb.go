@@ -152,6 +152,9 @@ type ClientRow struct {
 	// Whether the client has caused last_error.
 	LastErrorIsFault bool                `protobuf:"varint,16,opt,name=last_error_is_fault,json=lastErrorIsFault,proto3" json:"last_error_is_fault,omitempty"`
 	Findings         []*v1.ClientFinding `protobuf:"bytes,17,rep,name=findings,proto3" json:"findings,omitempty"`
+	// Whether last_error keeps the client from writing or reading, and whether it has rejected a write.
+	LastErrorBlocks  bool `protobuf:"varint,18,opt,name=last_error_blocks,json=lastErrorBlocks,proto3" json:"last_error_blocks,omitempty"`
+	LastErrorIsWrite bool `protobuf:"varint,19,opt,name=last_error_is_write,json=lastErrorIsWrite,proto3" json:"last_error_is_write,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -305,6 +308,20 @@ func (x *ClientRow) GetFindings() []*v1.ClientFinding {
 	return nil
 }
 
+func (x *ClientRow) GetLastErrorBlocks() bool {
+	if x != nil {
+		return x.LastErrorBlocks
+	}
+	return false
+}
+
+func (x *ClientRow) GetLastErrorIsWrite() bool {
+	if x != nil {
+		return x.LastErrorIsWrite
+	}
+	return false
+}
+
 var File_streamhouse_node_v1_clients_proto protoreflect.FileDescriptor
 
 const file_streamhouse_node_v1_clients_proto_rawDesc = "" +
@@ -317,7 +334,7 @@ const file_streamhouse_node_v1_clients_proto_rawDesc = "" +
 	"\trestarted\x18\x02 \x01(\bR\trestarted\x12\x1e\n" +
 	"\n" +
 	"overflowed\x18\x03 \x01(\bR\n" +
-	"overflowed\"\xc1\x04\n" +
+	"overflowed\"\x9c\x05\n" +
 	"\tClientRow\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -338,7 +355,9 @@ const file_streamhouse_node_v1_clients_proto_rawDesc = "" +
 	"\n" +
 	"last_error\x18\x0f \x01(\v2\x1b.streamhouse.v1.ClientErrorR\tlastError\x12-\n" +
 	"\x13last_error_is_fault\x18\x10 \x01(\bR\x10lastErrorIsFault\x129\n" +
-	"\bfindings\x18\x11 \x03(\v2\x1d.streamhouse.v1.ClientFindingR\bfindingsBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/node/v1;nodev1b\x06proto3"
+	"\bfindings\x18\x11 \x03(\v2\x1d.streamhouse.v1.ClientFindingR\bfindings\x12*\n" +
+	"\x11last_error_blocks\x18\x12 \x01(\bR\x0flastErrorBlocks\x12-\n" +
+	"\x13last_error_is_write\x18\x13 \x01(\bR\x10lastErrorIsWriteBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/node/v1;nodev1b\x06proto3"
 
 var (
 	file_streamhouse_node_v1_clients_proto_rawDescOnce sync.Once

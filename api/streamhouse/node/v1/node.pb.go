@@ -3750,12 +3750,16 @@ func (x *GroupSummary) GetTopics() []*TopicLag {
 
 // TopicLag is the lag of a consumer group in one topic. A value is -1 if it is unknown.
 type TopicLag struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Records       int64                  `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
-	Seconds       float64                `protobuf:"fixed64,3,opt,name=seconds,proto3" json:"seconds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Topic   string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Records int64                  `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	Seconds float64                `protobuf:"fixed64,3,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	// What is known of a lag that is unknown in some partitions.
+	MinRecords              int64   `protobuf:"varint,4,opt,name=min_records,json=minRecords,proto3" json:"min_records,omitempty"`
+	MinSeconds              float64 `protobuf:"fixed64,5,opt,name=min_seconds,json=minSeconds,proto3" json:"min_seconds,omitempty"`
+	PartitionsWithoutCommit int32   `protobuf:"varint,6,opt,name=partitions_without_commit,json=partitionsWithoutCommit,proto3" json:"partitions_without_commit,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *TopicLag) Reset() {
@@ -3805,6 +3809,27 @@ func (x *TopicLag) GetRecords() int64 {
 func (x *TopicLag) GetSeconds() float64 {
 	if x != nil {
 		return x.Seconds
+	}
+	return 0
+}
+
+func (x *TopicLag) GetMinRecords() int64 {
+	if x != nil {
+		return x.MinRecords
+	}
+	return 0
+}
+
+func (x *TopicLag) GetMinSeconds() float64 {
+	if x != nil {
+		return x.MinSeconds
+	}
+	return 0
+}
+
+func (x *TopicLag) GetPartitionsWithoutCommit() int32 {
+	if x != nil {
+		return x.PartitionsWithoutCommit
 	}
 	return 0
 }
@@ -3923,6 +3948,9 @@ type GroupPartitionReport struct {
 	ProduceRate    *float64               `protobuf:"fixed64,4,opt,name=produce_rate,json=produceRate,proto3,oneof" json:"produce_rate,omitempty"`
 	ConsumeRate    *float64               `protobuf:"fixed64,5,opt,name=consume_rate,json=consumeRate,proto3,oneof" json:"consume_rate,omitempty"`
 	CatchUpSeconds *float64               `protobuf:"fixed64,6,opt,name=catch_up_seconds,json=catchUpSeconds,proto3,oneof" json:"catch_up_seconds,omitempty"`
+	// The records that have arrived while the group had members but no committed offset, and the age of the first.
+	ArrivedRecords int64   `protobuf:"varint,7,opt,name=arrived_records,json=arrivedRecords,proto3" json:"arrived_records,omitempty"`
+	ArrivedSeconds float64 `protobuf:"fixed64,8,opt,name=arrived_seconds,json=arrivedSeconds,proto3" json:"arrived_seconds,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3995,6 +4023,20 @@ func (x *GroupPartitionReport) GetConsumeRate() float64 {
 func (x *GroupPartitionReport) GetCatchUpSeconds() float64 {
 	if x != nil && x.CatchUpSeconds != nil {
 		return *x.CatchUpSeconds
+	}
+	return 0
+}
+
+func (x *GroupPartitionReport) GetArrivedRecords() int64 {
+	if x != nil {
+		return x.ArrivedRecords
+	}
+	return 0
+}
+
+func (x *GroupPartitionReport) GetArrivedSeconds() float64 {
+	if x != nil {
+		return x.ArrivedSeconds
 	}
 	return 0
 }
@@ -7130,11 +7172,16 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\amembers\x18\x03 \x01(\x05R\amembers\x12 \n" +
 	"\vrebalancing\x18\x04 \x01(\bR\vrebalancing\x12\x18\n" +
 	"\asampled\x18\x05 \x01(\bR\asampled\x125\n" +
-	"\x06topics\x18\x06 \x03(\v2\x1d.streamhouse.node.v1.TopicLagR\x06topics\"T\n" +
+	"\x06topics\x18\x06 \x03(\v2\x1d.streamhouse.node.v1.TopicLagR\x06topics\"\xd2\x01\n" +
 	"\bTopicLag\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x03R\arecords\x12\x18\n" +
-	"\aseconds\x18\x03 \x01(\x01R\aseconds\"C\n" +
+	"\aseconds\x18\x03 \x01(\x01R\aseconds\x12\x1f\n" +
+	"\vmin_records\x18\x04 \x01(\x03R\n" +
+	"minRecords\x12\x1f\n" +
+	"\vmin_seconds\x18\x05 \x01(\x01R\n" +
+	"minSeconds\x12:\n" +
+	"\x19partitions_without_commit\x18\x06 \x01(\x05R\x17partitionsWithoutCommit\"C\n" +
 	"\x15GetGroupReportRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\"\xa8\x01\n" +
@@ -7144,7 +7191,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"partitions\x12C\n" +
 	"\n" +
 	"rebalances\x18\x02 \x03(\v2#.streamhouse.node.v1.GroupRebalanceR\n" +
-	"rebalances\"\xbf\x02\n" +
+	"rebalances\"\x91\x03\n" +
 	"\x14GroupPartitionReport\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12$\n" +
 	"\vlag_seconds\x18\x02 \x01(\x01H\x00R\n" +
@@ -7152,7 +7199,9 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\aoutlook\x18\x03 \x01(\tR\aoutlook\x12&\n" +
 	"\fproduce_rate\x18\x04 \x01(\x01H\x01R\vproduceRate\x88\x01\x01\x12&\n" +
 	"\fconsume_rate\x18\x05 \x01(\x01H\x02R\vconsumeRate\x88\x01\x01\x12-\n" +
-	"\x10catch_up_seconds\x18\x06 \x01(\x01H\x03R\x0ecatchUpSeconds\x88\x01\x01B\x0e\n" +
+	"\x10catch_up_seconds\x18\x06 \x01(\x01H\x03R\x0ecatchUpSeconds\x88\x01\x01\x12'\n" +
+	"\x0farrived_records\x18\a \x01(\x03R\x0earrivedRecords\x12'\n" +
+	"\x0farrived_seconds\x18\b \x01(\x01R\x0earrivedSecondsB\x0e\n" +
 	"\f_lag_secondsB\x0f\n" +
 	"\r_produce_rateB\x0f\n" +
 	"\r_consume_rateB\x13\n" +
