@@ -363,7 +363,7 @@ func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
 			return nil, err
 		}
 		r, err := j.record(line, in)
-		if errors.Is(err, lines.ErrBlank) {
+		if errors.Is(err, lines.ErrBlank) || errors.Is(err, lines.ErrNoRecord) {
 			continue
 		}
 		if err != nil {

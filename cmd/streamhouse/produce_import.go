@@ -201,6 +201,10 @@ func (s *survey) next(j *produceJob, in *lines.Reader) (line []byte, origin line
 			r, origin, err = j.encoders.ParseRecord(line, in.Number)
 		}
 	}
+	if errors.Is(err, lines.ErrNoRecord) {
+		s.partitions = max(s.partitions, origin.Partitions)
+		return line, origin, nil
+	}
 	if err != nil {
 		return nil, origin, err
 	}

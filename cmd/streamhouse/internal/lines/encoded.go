@@ -2,8 +2,11 @@ package lines
 
 import (
 	"bytes"
+	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/streamhouse/streamhouse/client"
 )
@@ -80,12 +83,20 @@ func (e Encoders) Record(keying KeySpec, line []byte, number int64) (*client.Rec
 }
 
 // wasDecoded reports whether consume --decode has decoded the key or the value of a record.
-func wasDecoded(o object, part string) bool { return o.hasAny(part+"_schema_id", part+"_schema_guid") }
+func wasDecoded(o object, part string) bool {
+	return !o.allNull(part+"_schema_id", part+"_schema_guid")
+}
+
+// hasSchemaID reports whether data starts with the prefix of the schema whose ID is the JSON number id.
+func hasSchemaID(data []byte, id json.RawMessage) bool {
+	n, err := strconv.ParseUint(string(id), 10, 32)
+	return err == nil && bytes.HasPrefix(data, binary.BigEndian.AppendUint32([]byte{0}, uint32(n)))
+}
 
 // encodes reports whether the key or the value of a record is JSON that encoder must convert. Data that consume could not
 // decode is copied as it is. Null is a tombstone or a missing key, unless it is the result of decoding.
 func encodes(o object, part string, encoder *Encoder) bool {
-	return encoder != nil && o.hasAny(part) && !o.hasAny(part+"_error", part+"_base64") && (!isNull(o[part]) || wasDecoded(o, part))
+	return encoder != nil && o.hasAny(part) && o.allNull(part+"_error", part+"_base64") && (!isNull(o[part]) || wasDecoded(o, part))
 }
 
 // reproduces reports whether encoder restores the payload from which an ambiguous value was read, so that no guess is
@@ -97,7 +108,7 @@ func reproduces(encoder *Encoder, value []byte) bool {
 // parseEncoded returns the bytes of the key or the value of a record.
 func parseEncoded(o object, part string, encoder *Encoder) ([]byte, error) {
 	switch {
-	case o.hasAny(part+"_ambiguity") && !reproduces(encoder, o[part]):
+	case !o.allNull(part+"_ambiguity") && !reproduces(encoder, o[part]):
 		return nil, fmt.Errorf("its %s is ambiguous and may be wrong; read it again with consume --avro-bytes prefixed or bare", part)
 	case encodes(o, part, encoder):
 		return encodePart(part, encoder, o[part])

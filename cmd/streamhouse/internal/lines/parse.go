@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
@@ -18,16 +20,26 @@ import (
 // noTimestampMs is the timestamp of a record that a Kafka client wrote without one.
 const noTimestampMs = -1
 
-// The fields of recordJSON and headerJSON.
+// The fields of a record and of a header. The last four of a record come from the HTTP API and the console.
 var (
-	recordFields = []string{
-		"key", "key_base64", "value", "value_base64", "headers", "time", "timestamp_ms", "topic", "partition", "offset", "topic_partitions",
-	}
+	contentFields = []string{"key", "key_base64", "value", "value_base64", "headers"}
+	recordFields  = slices.Concat(contentFields, []string{
+		"time", "timestamp_ms", "topic", "partition", "offset", "topic_partitions", "more",
+		"size_bytes", "truncated", "key_decoded", "value_decoded",
+	})
 	headerFields = []string{"key", "value", "value_base64"}
 )
 
-// ErrBlank is returned by ParseRecord for a blank line, which the caller should skip.
-var ErrBlank = errors.New("blank line")
+// timeLayouts are the accepted forms of the field "time": RFC 3339, and the forms in which DuckDB and PostgreSQL write a
+// time with a zone.
+var timeLayouts = []string{time.RFC3339, time.DateTime + "Z07", time.DateTime + "Z07:00", time.DateTime + "Z07:00:00"}
+
+var (
+	// ErrBlank is returned by ParseRecord for a blank line, which the caller should skip.
+	ErrBlank = errors.New("blank line")
+	// ErrNoRecord is returned by ParseRecord, together with the line's Origin, for a line that only ends an export.
+	ErrNoRecord = errors.New("line without a record")
+)
 
 // InvalidError reports a line that cannot be turned into a record.
 type InvalidError struct {
@@ -41,16 +53,23 @@ func (e *InvalidError) Error() string { return fmt.Sprintf("line %d %s", e.Line,
 
 // Origin says where a record was read. Its numbers are not validated.
 type Origin struct {
-	// Partition is valid if HasPartition is set.
-	Partition    int64
-	HasPartition bool
-	// Partitions is the topic's partition count, or 0 if the line is not part of an export.
+	Topic string
+	// Partition is valid if HasPartition is set, and Offset if HasOffset is set.
+	Partition, Offset       int64
+	HasPartition, HasOffset bool
+	// Partitions is the topic's partition count, or 0 if the line does not state it.
 	Partitions int64
+	// More says that the line is part of an export and not its last one. Last says that it is the last one.
+	More, Last bool
+	// FromAPI is set for a record in the form of the HTTP API, which the console saves.
+	FromAPI bool
+	// NewKey is set if an encoder has given the key another schema ID than the one that it was read with.
+	NewKey bool
 }
 
-// ParseRecord parses a record as jsonEncoder writes it. Every field is optional, and a key without a value is a
-// tombstone. The fields topic, partition, topic_partitions and offset describe where the record was read, and do not
-// affect it. A line is rejected if any other part of it would be dropped or changed.
+// ParseRecord parses a record as jsonEncoder or the HTTP API writes it. Every field is optional, and a key without a
+// value is a tombstone. The fields that describe where and how the record was read do not affect it. A line is rejected
+// if any other part of it would be dropped or changed.
 //
 // A key or a value that has an encoder is a JSON value, as consume --decode writes it.
 func (e Encoders) ParseRecord(line []byte, number int64) (r *client.Record, origin Origin, err error) {
@@ -59,6 +78,9 @@ func (e Encoders) ParseRecord(line []byte, number int64) (r *client.Record, orig
 		return nil, origin, ErrBlank
 	}
 	r, err = e.parseRecord(line, &origin)
+	if errors.Is(err, ErrNoRecord) {
+		return nil, origin, err
+	}
 	if mismatch, ok := errors.AsType[*mismatchError](err); ok {
 		return nil, origin, &InvalidError{number, mismatch.Error()}
 	}
@@ -82,16 +104,23 @@ func (e Encoders) parseRecord(line []byte, origin *Origin) (*client.Record, erro
 	if err != nil {
 		return nil, err
 	}
-	if len(o) > 0 && !o.hasAny("key", "key_base64", "value", "value_base64", "headers") {
+	if *origin, err = parseOrigin(o); err != nil {
+		return nil, err
+	}
+	if origin.Last && !origin.HasPartition && !origin.HasOffset && o.allNull("time", "timestamp_ms") && o.allNull(contentFields...) {
+		return nil, ErrNoRecord // A database that rewrites the line adds the other fields as null.
+	}
+	if len(o) > 0 && !o.hasAny(contentFields...) {
 		return nil, errors.New("JSON object has no key, value or headers field; use --input lines to store each line as a value")
 	}
-	if *origin, err = parseOrigin(o); err != nil {
+	if err := checkReading(o); err != nil {
 		return nil, err
 	}
 	r := &client.Record{}
 	if r.Key, err = parseEncoded(o, "key", e.Key); err != nil {
 		return nil, err
 	}
+	origin.NewKey = encodes(o, "key", e.Key) && !hasSchemaID(r.Key, o["key_schema_id"])
 	if r.Value, err = parseEncoded(o, "value", e.Value); err != nil {
 		return nil, err
 	}
@@ -108,20 +137,52 @@ func (e Encoders) parseRecord(line []byte, origin *Origin) (*client.Record, erro
 	return r, nil
 }
 
-// parseOrigin also checks the types of topic and offset. These fields are ignored, so any other content in them would
-// be lost silently.
 func parseOrigin(o object) (origin Origin, err error) {
-	if _, err = o.text("topic"); err != nil {
+	topic, err := o.text("topic")
+	if err != nil {
 		return origin, err
 	}
+	origin.Topic = string(topic)
 	if origin.Partition, origin.HasPartition, err = o.integer("partition"); err != nil {
 		return origin, err
 	}
 	if origin.Partitions, _, err = o.integer("topic_partitions"); err != nil {
 		return origin, err
 	}
-	_, _, err = o.integer("offset")
+	more, inExport, err := o.boolean("more")
+	if err != nil {
+		return origin, err
+	}
+	origin.More, origin.Last = more, inExport && !more
+	if _, origin.FromAPI, err = o.integer("size_bytes"); err != nil {
+		return origin, err
+	}
+	if offset := o["offset"]; !isNull(offset) && offset[0] == '"' { // The HTTP API writes an offset as a string.
+		if origin.Offset, err = strconv.ParseInt(string(offset[1:len(offset)-1]), 10, 64); err == nil {
+			origin.HasOffset = true
+			return origin, nil
+		}
+	}
+	origin.Offset, origin.HasOffset, err = o.integer("offset")
 	return origin, err
+}
+
+// checkReading checks the fields in which the HTTP API says how it has read a record. The decoded forms are ignored,
+// because the line also has the stored bytes.
+func checkReading(o object) error {
+	truncated, _, err := o.boolean("truncated")
+	if err != nil {
+		return err
+	}
+	if truncated {
+		return errors.New("it is truncated; read the record again without max_value_bytes")
+	}
+	for _, part := range []string{"key", "value"} {
+		if !o.allNull(part+"_decoded") && o.allNull(part, part+"_base64") {
+			return fmt.Errorf(`it has the field "%s_decoded", but not the stored bytes in %[1]q or "%[1]s_base64"`, part)
+		}
+	}
+	return nil
 }
 
 // parseContent decodes the field name, or its variant with the suffix "_base64". It is the inverse of textOrBase64.
@@ -201,8 +262,8 @@ func parseTimestamp(o object) (time.Time, error) {
 	case len(text) == 0 && ms == 0: // encoders write 0 for a field that is not set
 		return time.Time{}, nil
 	case len(text) > 0 && (!hasMs || string(text) != output.Time(t)):
-		if t, err = time.Parse(time.RFC3339, string(text)); err != nil {
-			return time.Time{}, fmt.Errorf(`field "time" is %.64q, expected a time such as 2026-01-02T15:04:05Z`, text)
+		if t, err = parseTime(string(text), t, hasMs); err != nil {
+			return time.Time{}, err
 		}
 		if ms != 0 && t.UnixMilli() != ms {
 			return time.Time{}, errors.New(`fields "time" and "timestamp_ms" differ: remove one of them`)
@@ -212,4 +273,22 @@ func parseTimestamp(o object) (time.Time, error) {
 		return time.Time{}, nil
 	}
 	return t, nil
+}
+
+// parseTime parses the field "time". A time without a zone is accepted only if it shows the field "timestamp_ms", which
+// is stamp, in some zone.
+func parseTime(text string, stamp time.Time, hasStamp bool) (time.Time, error) {
+	for _, layout := range timeLayouts {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, nil
+		}
+	}
+	wall, err := time.Parse(time.DateTime, strings.Replace(text, "T", " ", 1))
+	if err != nil || !hasStamp {
+		return time.Time{}, fmt.Errorf(`field "time" is %.64q, expected a time with a zone, such as 2026-01-02T15:04:05Z`, text)
+	}
+	if zone := wall.Sub(stamp).Abs(); zone <= 14*time.Hour && zone%(15*time.Minute) == 0 {
+		return stamp, nil
+	}
+	return wall, nil
 }

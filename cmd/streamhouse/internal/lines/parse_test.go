@@ -17,6 +17,14 @@ import (
 )
 
 var acceptedLines = map[string]client.Record{
+	// The lines of DuckDB, in several zones and without one.
+	`{"key":"k","time":"2001-09-09 01:46:40.317+00","timestamp_ms":1000000000317}`: {Key: []byte("k"), Timestamp: time.UnixMilli(1e12 + 317)},
+	`{"key":"k","time":"2001-09-09 07:16:40+05:30","more":true}`:                   {Key: []byte("k"), Timestamp: time.UnixMilli(1e12)},
+	`{"key":"k","time":"2001-09-08 21:46:40","timestamp_ms":1000000000000}`:        {Key: []byte("k"), Timestamp: time.UnixMilli(1e12)},
+	`{"key":null,"value":null,"partition":0,"more":false}`:                         {},
+	// A line of the console.
+	`{"offset":"7","value_base64":"/w==","headers":[],"size_bytes":1,"value_decoded":{"json":"1"}}`: {Value: []byte{0xff}},
+
 	`{}`:                                   {},
 	`{"key":"gone"}`:                       {Key: []byte("gone")},
 	"\ufeff { \"Value\" : \"a,b:}\" }\t\r": {Value: []byte("a,b:}")},
@@ -32,6 +40,13 @@ var acceptedLines = map[string]client.Record{
 }
 
 var rejectedLines = map[string]string{
+	`{"value":"a","time":"2001-09-09 01:46:40"}`:                              "expected a time with a zone",
+	`{"value":"a","time":"2001-09-09 01:47:40","timestamp_ms":1000000000000}`: `fields "time" and "timestamp_ms" differ`,
+	`{"value":"a","size_bytes":9,"truncated":true}`:                           "it is truncated",
+	`{"key":"k","value_decoded":{"json":"1"}}`:                                "but not the stored bytes",
+	`{"value":"a","more":"no"}`:                                               `field "more" is a string`,
+	`{"topic":"t","more":true}`:                                               "has no key, value or headers field",
+
 	`{"sku":7,"price":3}`:                                          `unknown field "sku" (the fields are key, `,
 	`{"key":"k","body":"b"}`:                                       "use --input lines",
 	`{"\u001b[2J":1}`:                                              `unknown field "\x1b[2J"`,
@@ -91,6 +106,14 @@ func TestParseRecordAccepts(t *testing.T) {
 	}
 }
 
+func TestParseRecordFindsTheEndOfAnEmptyExport(t *testing.T) {
+	for _, nulls := range []string{"", `,"partition":null,"offset":null,"time":null,"key":null,"value":null,"headers":null`} {
+		_, origin, err := Encoders{}.ParseRecord([]byte(`{"topic":"t","topic_partitions":3,"more":false`+nulls+"}"), 1)
+		require.ErrorIs(t, err, ErrNoRecord)
+		require.Equal(t, Origin{Topic: "t", Partitions: 3, Last: true}, origin)
+	}
+}
+
 func TestParseRecordNamesLineAndCause(t *testing.T) {
 	for line, cause := range rejectedLines {
 		_, _, err := Encoders{}.ParseRecord([]byte(line), 41)
@@ -126,7 +149,10 @@ func TestParseRecordInvertsEncodeJSON(t *testing.T) {
 		got, origin, err := Encoders{}.ParseRecord(line.Bytes(), 1)
 		require.NoError(t, err, line.String())
 		requireSameRecord(t, want, got, line.String())
-		require.Equal(t, Origin{Partition: int64(want.Partition), HasPartition: true, Partitions: int64(e.partitions)}, origin)
+		origin.More = false
+		require.Equal(t, Origin{
+			Topic: "t", Partition: int64(want.Partition), HasPartition: true, Offset: want.Offset, HasOffset: true, Partitions: int64(e.partitions),
+		}, origin)
 	}
 }
 

@@ -69,6 +69,9 @@ func isUTF16(line []byte) bool {
 		bytes.HasPrefix(line, []byte("{\x00")) || bytes.HasPrefix(line, []byte("\x00{"))
 }
 
+// typicalFields is the number of fields in a line of an export with headers.
+const typicalFields = 10
+
 // object maps the lowercase field names of a JSON object to their values.
 type object map[string]json.RawMessage
 
@@ -92,7 +95,7 @@ func parseObject(value json.RawMessage, known []string) (object, error) {
 	default:
 		return nil, fmt.Errorf("it is %s, expected an object", kindOf(value))
 	}
-	o := make(object, len(known))
+	o := make(object, min(len(known), typicalFields))
 	var quotedName json.RawMessage
 	for part := range split(value) {
 		if quotedName == nil {
@@ -139,6 +142,11 @@ func (o object) hasAny(names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return o[name] != nil })
 }
 
+// allNull reports whether each of the fields is absent or null.
+func (o object) allNull(names ...string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return !isNull(o[name]) })
+}
+
 // text returns a string field, or nil if it is absent or null. The result may share the memory of the line.
 func (o object) text(name string) ([]byte, error) {
 	value := o[name]
@@ -164,6 +172,17 @@ func (o object) integer(name string) (n int64, present bool, err error) {
 		return 0, false, fmt.Errorf("field %q is %.32q, expected a 64-bit integer", name, []byte(value))
 	}
 	return n, true, nil
+}
+
+func (o object) boolean(name string) (b, present bool, err error) {
+	value := o[name]
+	if isNull(value) {
+		return false, false, nil
+	}
+	if value[0] != 't' && value[0] != 'f' {
+		return false, false, fmt.Errorf("field %q is %s, expected true or false", name, kindOf(value))
+	}
+	return value[0] == 't', true, nil
 }
 
 func isNull(value json.RawMessage) bool { return value == nil || value[0] == 'n' }
