@@ -259,6 +259,7 @@ var Methods = map[string]Method{
 	HTTPAPI + "ListQueues":     {Permissions: []Permission{DescribeGroup}, AnyUser: true},
 	HTTPAPI + "GetQueue":       {Permissions: []Permission{DescribeGroup}},
 	HTTPAPI + "ListUnsettled":  {Permissions: []Permission{DescribeGroup, DescribeTopic}},
+	HTTPAPI + "ListRedriven":   {Permissions: []Permission{DescribeGroup}},
 	HTTPAPI + "ResetQueue":     {Permissions: []Permission{ReadGroup, ReadTopic}},
 	HTTPAPI + "RedriveQueue":   {Permissions: []Permission{ReadGroup, ReadTopic}},
 	HTTPAPI + "DeleteQueue":    {Permissions: []Permission{DeleteGroup}},

@@ -36,7 +36,7 @@ func isName(s string, maxBytes int) bool {
 
 func validateName(s string, maxBytes int) error {
 	if !isName(s, maxBytes) {
-		return fmt.Errorf("%s does not match [a-zA-Z0-9._-]{1,%d}", quoteShort(s), maxBytes)
+		return fmt.Errorf("%s must have 1 to %d ASCII letters, digits, periods, underscores or hyphens", quoteShort(s), maxBytes)
 	}
 	return nil
 }

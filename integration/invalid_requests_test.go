@@ -33,7 +33,7 @@ func invalidField(name string, f func(context.Context, *harness.Node) error, fie
 	return badRequest{name: name, send: f, code: codes.InvalidArgument, reason: "INVALID_FIELD", field: field, message: message}
 }
 
-const nameRule = "[a-zA-Z0-9._-]{1,249}"
+const nameRule = "1 to 249 ASCII letters, digits, periods, underscores or hyphens"
 
 func createTopic(name string, partitions int32, config map[string]string) func(context.Context, *harness.Node) error {
 	return func(ctx context.Context, n *harness.Node) error {

@@ -113,6 +113,7 @@ var routeProbes = map[string]routeProbe{
 	"POST /queues/{queue}/receive":  {unaudited: true},
 	"POST /queues/{queue}/settle":   {body: `{"settlements":[{"receipt":"{receipt}","action":"accept"}]}`, unaudited: true},
 	"GET /queues/{queue}/unsettled": {otherQuery: "topic={topic}"},
+	"GET /queues/{queue}/redriven":  {},
 	"POST /queues/{queue}/reset":    {body: `{"topic":"{topic}","to":"end"}`},
 	"POST /queues/{queue}/redrive":  {},
 

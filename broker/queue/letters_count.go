@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/deadletter"
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -119,14 +120,36 @@ func (s *Service) countTopic(ctx context.Context, view *fsm.View, queue string, 
 	return total.Load(), err == nil
 }
 
+// CoveredLetters returns the offsets that redrives of a queue have covered, for each partition of a dead-letter topic. It
+// checks no permission.
+func (s *Service) CoveredLetters(ctx context.Context, view *fsm.View, queue string, topic *fsm.Topic) ([]offsetset.Set, error) {
+	if !hasRedriven(view, queue, topic) {
+		return nil, nil
+	}
+	ranges, err := s.findUncovered(ctx, view, queue, topic)
+	if err != nil {
+		return nil, err
+	}
+	covered := make([]offsetset.Set, len(ranges))
+	for i, u := range ranges {
+		covered[i] = offsetset.Below(u.start).Union(u.settled)
+	}
+	return covered, nil
+}
+
+// hasRedriven reports whether a queue's helper consumes a dead-letter topic.
+func hasRedriven(view *fsm.View, queue string, topic *fsm.Topic) bool {
+	helper, ok := view.ShareGroup(share.RedriveGroup(queue))
+	return ok && helper.HasTopic(topic.UUID)
+}
+
 // countBudget has what one count has used.
 type countBudget struct{ bytes, jobs atomic.Int64 }
 
 // findUncovered returns the offsets that no redrive has covered, for each partition of a dead-letter topic.
 func (s *Service) findUncovered(ctx context.Context, view *fsm.View, queue string, topic *fsm.Topic) ([]unsettledOffsets, error) {
 	ranges := make([]unsettledOffsets, topic.NumPartitions())
-	helper, ok := view.ShareGroup(share.RedriveGroup(queue))
-	if !ok || !helper.HasTopic(topic.UUID) {
+	if !hasRedriven(view, queue, topic) {
 		ends, err := s.reader.ListOffsets(ctx, topic.Name, nil, fetch.Latest.With(fetch.ReadCommitted))
 		if err != nil || len(ends) != len(ranges) {
 			return nil, errCountUnknown
@@ -136,6 +159,7 @@ func (s *Service) findUncovered(ctx context.Context, view *fsm.View, queue strin
 		}
 		return ranges, nil
 	}
+	helper, _ := view.ShareGroup(share.RedriveGroup(queue))
 	for i, report := range s.router.QueuePartitions(ctx, view, keysOfTopic(helper.Name, topic)) {
 		p, _ := view.Partition(topic.PartitionIDs[i])
 		u, err := s.findUnsettled(ctx, view, helper, p, report)

@@ -12,19 +12,24 @@ import (
 )
 
 // Register adds a schema to a subject as a new version, unless the subject has it already. It returns the version.
-func (r *Registry) Register(ctx context.Context, name Subject, in Input) (v Version, err error) {
-	created := false
+func (r *Registry) Register(ctx context.Context, name Subject, in Input) (Version, error) {
+	v, _, err := r.Ensure(ctx, name, in)
+	return v, err
+}
+
+// Ensure is like Register, but also reports whether it has created the version.
+func (r *Registry) Ensure(ctx context.Context, name Subject, in Input) (v Version, created bool, err error) {
 	defer func() { r.metrics.countRegistration(created, err) }()
 	if err := r.authorize(ctx, access.Write, name); err != nil {
-		return v, err
+		return v, false, err
 	}
 	if in.Version < Latest {
-		return v, CodeInvalidVersion.Errorf("invalid version %d: must be positive, 0 or -1", in.Version)
+		return v, false, CodeInvalidVersion.Errorf("invalid version %d: must be positive, 0 or -1", in.Version)
 	}
 	// completeInput validates an input that takes its schema from the subject.
 	if !in.isEmpty() {
 		if err := in.validate(); err != nil {
-			return v, err
+			return v, false, err
 		}
 	}
 	// Most requests come from a producer that has just started, and whose schema exists.
@@ -42,10 +47,25 @@ func (r *Registry) Register(ctx context.Context, name Subject, in Input) (v Vers
 	}
 	v, err = findOrCopy(ctx, r, func() (Version, error) { return currentOrLocal(ctx, r, find) })
 	if code, _ := CodeOf(err); !missing || code != CodeSchemaNotFound {
-		return v, err
+		return v, false, err
 	}
-	v, created, err = r.addVersion(ctx, subject, &in)
-	return v, err
+	return r.addVersion(ctx, subject, &in)
+}
+
+// Registered returns the version that Register would return without a change, or nil if it would add one or fail.
+func (r *Registry) Registered(ctx context.Context, name Subject, in Input) (*Version, error) {
+	state, subject, err := r.open(ctx, access.Read, name)
+	if err != nil {
+		return nil, err
+	}
+	if err := in.validate(); err != nil {
+		return nil, err
+	}
+	existing, _, err := r.findRegistered(ctx, state, subject, &in)
+	if code, _ := CodeOf(err); code == CodeNotPermitted {
+		return nil, nil //nolint:nilnil // The subject's mode allows no registration.
+	}
+	return existing, err
 }
 
 // findRegistered returns the version that a registration would return without a change, or nil and the candidate for a

@@ -34,9 +34,9 @@ func (a ACL) CheckPlainName() error {
 	case a.Prefix && strings.Contains(a.Name, Wildcard):
 		return reason.Invalid("name", "invalid prefix %.64q: a prefix must not contain %s", a.Name, Wildcard)
 	case a.Type == Subjects && !isName(a.Name, maxSubjectBytes, "._-/:") && a.Name != Wildcard:
-		return reason.Invalid("name", "%.64q does not match [a-zA-Z0-9._/:-]{1,%d}", a.Name, maxSubjectBytes)
+		return reason.Invalid("name", "%.64q must have 1 to %d ASCII letters, digits, periods, underscores, hyphens, slashes or colons", a.Name, maxSubjectBytes)
 	case a.Type != Subjects && !isName(a.Name, maxResourceBytes, "._-") && a.Name != Wildcard:
-		return reason.Invalid("name", "%.64q does not match [a-zA-Z0-9._-]{1,%d}", a.Name, maxResourceBytes)
+		return reason.Invalid("name", "%.64q must have 1 to %d ASCII letters, digits, periods, underscores or hyphens", a.Name, maxResourceBytes)
 	}
 	return nil
 }

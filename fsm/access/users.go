@@ -59,7 +59,7 @@ func ValidateUser(name string) error {
 	case name == Anonymous:
 		return reason.Invalid("user", "%s is reserved for unauthenticated clients", name)
 	case !isName(name, maxTextBytes, "._@-"):
-		return reason.Invalid("user", "%.64q does not match [a-zA-Z0-9._@-]{1,%d}", name, maxTextBytes)
+		return reason.Invalid("user", "%.64q must have 1 to %d ASCII letters, digits, periods, underscores, hyphens or at signs", name, maxTextBytes)
 	}
 	return nil
 }

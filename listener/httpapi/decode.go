@@ -189,7 +189,7 @@ func invalidInput(problems *huma.ErrorModel) error {
 	}
 	var messages []string
 	for _, d := range problems.Errors[:min(len(problems.Errors), maxProblems)] {
-		messages = append(messages, fieldOf(d)+": "+d.Message)
+		messages = append(messages, fieldOf(d)+": "+plainProblem(d.Message))
 	}
 	return reason.New(reason.InvalidField, "%s", strings.Join(messages, "; ")).With("field", fieldOf(problems.Errors[0]))
 }

@@ -41,6 +41,8 @@ type QueueSummary struct {
 	UnusableDueTimes      int64       `json:"unusable_due_times,omitzero" doc:"The records so far whose header streamhouse-deliver-at was malformed, or later than the topic config queue.retention.ms allows."`
 	DeletedTopics         []string    `json:"deleted_topics,omitzero" doc:"The topics that were deleted while the queue consumed them, together with their unsettled records. A name remains until the queue adds or removes it."`
 	DeadLetters           *int64      `json:"dead_letters,omitzero" doc:"The jobs of this queue that have dead letters which no redrive has covered. It is absent if the number is unknown, or if the caller may not describe that topic."`
+
+	HiddenTopics bool `json:"hidden_topics,omitzero" doc:"Whether the queue has topics that the caller may not describe. All figures omit them."`
 }
 
 // QueueList is one page of queues.
@@ -146,6 +148,7 @@ func (s *Server) registerQueues() {
 	}, s.deleteQueue)
 	s.registerDeliveries()
 	s.registerUnsettled()
+	s.registerLetters()
 	s.registerQueueActions()
 }
 
@@ -153,7 +156,7 @@ func (s *Server) listQueues(ctx context.Context, in *listQueuesInput) (*QueueLis
 	res, err := s.admin.ListQueues(ctx, &streamhousev1.ListQueuesRequest{PageSize: int32(in.Limit), PageToken: in.Cursor, Filter: in.Search})
 	out := &QueueList{NextCursor: res.GetNextPageToken()}
 	for _, q := range res.GetQueues() {
-		out.Queues = append(out.Queues, queueSummaryOf(q))
+		out.Queues = append(out.Queues, s.queueSummaryOf(ctx, q))
 	}
 	return out, asCursorError(err)
 }
@@ -185,7 +188,7 @@ func (s *Server) getQueue(ctx context.Context, in *QueuePath) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &Queue{QueueSummary: queueSummaryOf(q.GetSummary()), MembersUnavailable: q.GetMembersUnavailable()}
+	out := &Queue{QueueSummary: s.queueSummaryOf(ctx, q.GetSummary()), MembersUnavailable: q.GetMembersUnavailable()}
 	for _, p := range q.GetPartitions() {
 		out.Partitions = append(out.Partitions, queuePartitionOf(p))
 	}
@@ -221,11 +224,12 @@ func (s *Server) queueActions(ctx context.Context, q *QueueSummary) (actions []s
 	return actions
 }
 
-func queueSummaryOf(q *streamhousev1.QueueSummary) QueueSummary {
+func (s *Server) queueSummaryOf(ctx context.Context, q *streamhousev1.QueueSummary) QueueSummary {
 	return QueueSummary{
 		Name: q.GetName(), Topics: q.GetTopics(), Counts: queueCountsOf(q.GetCounts()), OldestDueAgeMs: q.GetOldestDueAgeMs(),
 		UnavailablePartitions: q.GetUnavailablePartitions(), DeadLetterTopic: q.GetDeadLetterTopic(), DeadLetters: q.DeadLetters,
 		Dropped: queueDropsOf(q.GetDropped()), UnusableDueTimes: q.GetUnusableDueTimes(), DeletedTopics: append([]string(nil), q.GetDeletedTopics()...),
+		HiddenTopics: s.admin.HasHiddenTopics(ctx, q.GetName()),
 	}
 }
 

@@ -112,6 +112,7 @@ func TestRedriveQueue(t *testing.T) {
 	f.settle(Settlement{Receipt: f.receive("", 1)[0].Receipt, Action: "reject"})
 	require.Len(t, call[RecordPage](f, http.MethodGet, "/topics/letters/records?wait_ms=20000", "").Records, 1)
 	require.Equal(t, new(int64(1)), f.queue().DeadLetters)
+	require.Empty(t, call[RedrivenLetters](f, http.MethodGet, "/queues/q/redriven", "").Ranges)
 	res := call[RedriveResult](f, http.MethodPost, "/queues/q/redrive", "")
 	requeued := res.Requeued
 	for res.NextCursor != "" {
@@ -119,6 +120,8 @@ func TestRedriveQueue(t *testing.T) {
 		requeued += res.Requeued
 	}
 	require.EqualValues(t, 1, requeued)
+	covered := call[RedrivenLetters](f, http.MethodGet, "/queues/q/redriven", "")
+	require.Equal(t, []LetterRange{{"letters", OffsetRange{From: 0, To: 1}}}, covered.Ranges)
 	require.Equal(t, new("a"), f.receive("", 1)[0].Value)
 }
 
@@ -168,4 +171,12 @@ func TestRedriveSkipsUndeliverableLettersOnRequest(t *testing.T) {
 	f.do(http.MethodPost, "/queues/q/redrive", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
 	require.Equal(t, new(int64(1)), call[QueueList](f, http.MethodGet, "/queues", "").Queues[0].DeadLetters)
 	require.EqualValues(t, 1, call[RedriveResult](f, http.MethodPost, "/queues/q/redrive", `{"skip_undeliverable":true}`).Skipped)
+}
+
+func TestQueueSaysThatItsFiguresOmitHiddenTopics(t *testing.T) {
+	f := newQueueFixture(t, "a")
+	require.False(t, f.queue().HiddenTopics)
+	f.enforce("alice", aliceMay(access.Describe, access.Groups, "q"))
+	require.True(t, f.queue().HiddenTopics)
+	require.True(t, call[QueueList](f, http.MethodGet, "/queues", "").Queues[0].HiddenTopics)
 }

@@ -18,6 +18,15 @@ type TailOpen struct{}
 type RecordsEvent struct {
 	Records []Record `json:"records" doc:"The records. Those of one partition are in order."`
 	Skipped int64    `json:"skipped,omitzero" doc:"How many records a tail has passed over because of max_per_second, or because they were deleted first or lost. They may not match the filter."`
+
+	Unread []OffsetRange `json:"unread,omitzero" doc:"The offsets among the skipped ones that max_per_second has left out. A page or a search can still read them."`
+}
+
+// OffsetRange is a range of offsets in one partition.
+type OffsetRange struct {
+	Partition int32  `json:"partition" doc:"The partition number."`
+	From      Offset `json:"from" doc:"The first offset."`
+	To        Offset `json:"to" doc:"The offset after the last one."`
 }
 
 // SearchProgress describes how far a search has come.
@@ -122,10 +131,18 @@ func (s *Server) tailRecords(ctx context.Context, in *tailInput, events *eventSt
 	for err == nil {
 		var event browse.TailEvent
 		if event, err = tail.Next(ctx); err == nil {
-			err = send("records", RecordsEvent{Records: recordsOf(event.Records), Skipped: event.Skipped})
+			err = send("records", tailEventOf(event))
 		}
 	}
 	return err
+}
+
+func tailEventOf(event browse.TailEvent) RecordsEvent {
+	out := RecordsEvent{Records: recordsOf(event.Records), Skipped: event.Skipped}
+	for _, r := range event.Unread {
+		out.Unread = append(out.Unread, OffsetRange{r.Partition, Offset(r.From), Offset(r.To)})
+	}
+	return out
 }
 
 func (s *Server) searchRecords(ctx context.Context, in *searchInput, events *eventStream) error {

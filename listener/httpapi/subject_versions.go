@@ -58,6 +58,14 @@ type NewSchema struct {
 type SchemaVerdict struct {
 	Compatible bool     `json:"compatible" doc:"Whether the schema meets the subject's compatibility level."`
 	Problems   []string `json:"problems" doc:"Up to 20 reasons why it does not. Each starts with the name of a rule."`
+
+	RegisteredVersion int32 `json:"registered_version,omitzero" doc:"The version that has this schema already. A registration then succeeds without a change, even if compatible is false."`
+}
+
+// Registration is the result of registering a schema.
+type Registration struct {
+	VersionHeader
+	Existed bool `json:"existed,omitzero" doc:"Whether the subject had the schema already, so that nothing was registered."`
 }
 
 func (s *Server) registerSubjectVersions() {
@@ -149,12 +157,12 @@ func (in *newSchemaInput) input() registry.Input {
 	return out
 }
 
-func (s *Server) addSubjectVersion(ctx context.Context, in *newSchemaInput) (*VersionHeader, error) {
-	v, err := s.broker.Registry().Register(ctx, in.parse(), in.input())
+func (s *Server) addSubjectVersion(ctx context.Context, in *newSchemaInput) (*Registration, error) {
+	v, created, err := s.broker.Registry().Ensure(ctx, in.parse(), in.input())
 	if err != nil {
 		return nil, err
 	}
-	return new(newVersionHeader(v)), nil
+	return &Registration{VersionHeader: newVersionHeader(v), Existed: !created}, nil
 }
 
 func (s *Server) checkNewSchema(ctx context.Context, in *newSchemaInput) (*SchemaVerdict, error) {
@@ -162,5 +170,10 @@ func (s *Server) checkNewSchema(ctx context.Context, in *newSchemaInput) (*Schem
 	if err != nil {
 		return nil, err
 	}
-	return &SchemaVerdict{Compatible: len(problems) == 0, Problems: problems}, nil
+	out := &SchemaVerdict{Compatible: len(problems) == 0, Problems: problems}
+	existing, err := s.broker.Registry().Registered(ctx, in.parse(), in.input())
+	if existing != nil {
+		out.RegisteredVersion = existing.Number
+	}
+	return out, err
 }

@@ -43,7 +43,7 @@ func (f *fixture) marshal(v any) string {
 
 func (f *fixture) addVersion(subject string, s NewSchema) VersionHeader {
 	f.t.Helper()
-	return call[VersionHeader](f, http.MethodPost, ofSubject("/subjects/versions", subject), f.marshal(s))
+	return call[Registration](f, http.MethodPost, ofSubject("/subjects/versions", subject), f.marshal(s)).VersionHeader
 }
 
 // subjectNames follows the cursors of a list with one subject on each page.
@@ -124,4 +124,16 @@ func TestVersionNamesItsReferencesAndReferrers(t *testing.T) {
 	require.Equal(t, []VersionReference{{"Payment", ":.eu:payment", 1}}, call[VersionDetails](f, http.MethodGet, ofSubject("/subjects/versions", ":.eu:batch"), "").References)
 	require.Equal(t, []Referrer{{":.eu:batch", 1}}, call[VersionDetails](f, http.MethodGet, ofSubject("/subjects/versions", ":.eu:payment"), "").Referrers)
 	f.do(http.MethodDelete, ofSubject("/subjects", ":.eu:payment"), "").requireError(http.StatusConflict, "SCHEMA_CHANGE_NOT_PERMITTED")
+}
+
+func TestOldSchemaIsReportedAsRegistered(t *testing.T) {
+	f := newSubjectsFixture(t)
+	versions, check := ofSubject("/subjects/versions", "s"), ofSubject("/subjects/check", "s")
+	const narrow, wide = `{"schema":"\"int\""}`, `{"schema":"\"long\""}`
+	for _, body := range []string{narrow, wide} {
+		require.Zero(t, call[SchemaVerdict](f, http.MethodPost, check, body).RegisteredVersion)
+		require.False(t, call[Registration](f, http.MethodPost, versions, body).Existed)
+	}
+	require.EqualValues(t, 1, call[SchemaVerdict](f, http.MethodPost, check, narrow).RegisteredVersion)
+	require.True(t, call[Registration](f, http.MethodPost, versions, narrow).Existed)
 }

@@ -36,7 +36,7 @@ type UserList struct {
 
 // NewUser describes a user to create.
 type NewUser struct {
-	Name  string `json:"name" pattern:"^[a-zA-Z0-9._@-]{1,128}$" example:"billing" doc:"The user name."`
+	Name  string `json:"name" pattern:"^[a-zA-Z0-9._@-]{1,128}$" patternDescription:"1 to 128 ASCII letters, digits, periods, underscores, hyphens or at signs" example:"billing" doc:"The user name."`
 	Admin bool   `json:"admin,omitzero" doc:"Whether the user may do everything, regardless of ACLs."`
 }
 
@@ -84,7 +84,7 @@ type createTokenInput struct {
 }
 
 type deleteTokenInput struct {
-	ID string `path:"id" pattern:"^[0-9a-f]{16}$" example:"3f9a1c0b7d2e4a65" doc:"The token's id, not its secret."`
+	ID string `path:"id" pattern:"^[0-9a-f]{16}$" patternDescription:"16 hexadecimal digits" example:"3f9a1c0b7d2e4a65" doc:"The token's id, not its secret."`
 }
 
 func (s *Server) registerUsers() {

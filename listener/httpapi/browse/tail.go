@@ -41,6 +41,14 @@ type TailEvent struct {
 	// Skipped counts the offsets that were passed over because of MaxPerSecond, or whose records were deleted or lost.
 	// They may include records that do not match the filter.
 	Skipped int64
+	// Unread has the skipped offsets that MaxPerSecond has left out, at most one range for each partition.
+	Unread []UnreadRange
+}
+
+// UnreadRange is the offsets of a partition from From up to To.
+type UnreadRange struct {
+	Partition int32
+	From, To  int64
 }
 
 // Tail follows the end of a topic. It is not safe for concurrent use.
@@ -167,6 +175,9 @@ func (t *Tail) sample(ctx context.Context, bounds []fetch.Bounds) (event TailEve
 	slices.Reverse(event.Records)
 	for _, l := range lanes {
 		event.Skipped += l.remaining() + l.skipped()
+		if l.remaining() > 0 {
+			event.Unread = append(event.Unread, UnreadRange{l.partition, l.from, l.to})
+		}
 	}
 	t.allowance -= float64(len(event.Records))
 	t.behind = false

@@ -77,6 +77,14 @@ func TestSampledTailCountsWhatItSkips(t *testing.T) {
 	})
 }
 
+func TestSampledTailLocatesWhatItSkips(t *testing.T) {
+	f := newFixture(t, 2, true)
+	f.write(1, "old")
+	tail := f.tail(TailRequest{MaxPerSecond: 2})
+	f.write(1, "a", "b", "c", "d", "e")
+	require.Equal(t, []UnreadRange{{Partition: 1, From: 1, To: 4}}, f.next(tail).Unread)
+}
+
 func TestTailReportsDeletedRecords(t *testing.T) {
 	f := newFixture(t, 1, true)
 	tails := []*Tail{f.tail(TailRequest{}), f.tail(TailRequest{MaxPerSecond: 10})}
