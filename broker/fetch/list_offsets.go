@@ -24,7 +24,7 @@ const (
 	scanBytes = 1 << 20
 )
 
-// Position selects an offset in a partition: Earliest, Latest, Newest, or the result of AtTime.
+// Position selects an offset in a partition: Earliest, Latest, Newest, or the result of AtTime or RangeEnd.
 type Position struct {
 	name        string // "" for a position by timestamp
 	timestampMs int64
@@ -87,10 +87,13 @@ func (rd *Reader) ListOffsets(ctx context.Context, topic string, numbers []int32
 			switch position.With(ReadCommitted) {
 			case Earliest:
 				out[i].Offset = ref.Partition.LogStart
-			case Latest:
+			case Latest, RangeEnd(position.timestampMs):
 				var ends shard.Bounds
 				if ends, err = rd.router.Ends(egCtx, ref.Partition); err == nil {
 					out[i].Offset = max(position.isolation.End(rd.watermarks.Raise(ref.Partition.ID, ends)), ref.Partition.LogStart)
+				}
+				if err == nil && position.name == rangeEndName {
+					out[i].Offset = rd.findRangeEnd(egCtx, ref, position.timestampMs, out[i].Offset)
 				}
 			case Newest:
 				out[i].Offset, out[i].TimestampMs, err = rd.findHighestTime(egCtx, ref, position.isolation)

@@ -40,6 +40,7 @@ var areas = []area{
 	{"internal/ranges", 0},
 	{"internal/offsetset", 0},
 	{"internal/duetime", 0},
+	{"internal/timerange", 0},
 	{"internal/pattern", 0},
 	{"internal/clustertime", 0},
 	{"internal/storedtime", 1},

@@ -18,6 +18,9 @@ func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffset
 		at = fetch.Earliest
 	case *streamhousev1.ListOffsetsRequest_Latest:
 		at = fetch.Latest
+		if req.UntilMs != nil {
+			at = fetch.RangeEnd(req.GetUntilMs())
+		}
 	case *streamhousev1.ListOffsetsRequest_TimestampMs:
 		at = fetch.AtTime(p.TimestampMs)
 	default:

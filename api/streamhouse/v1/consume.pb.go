@@ -685,7 +685,10 @@ type ListOffsetsRequest struct {
 	//	*ListOffsetsRequest_TimestampMs
 	Position isListOffsetsRequest_Position `protobuf_oneof:"position"`
 	// Selects the high watermark, as in ConsumeResponse, and the records that a timestamp can match.
-	Isolation     Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=streamhouse.v1.Isolation" json:"isolation,omitempty"`
+	Isolation Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=streamhouse.v1.Isolation" json:"isolation,omitempty"`
+	// With latest, return an earlier offset if a scan for the records before this timestamp may stop there. Every record
+	// that was uploaded within an hour after the timestamp precedes that offset.
+	UntilMs       *int64 `protobuf:"varint,7,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -773,6 +776,13 @@ func (x *ListOffsetsRequest) GetIsolation() Isolation {
 		return x.Isolation
 	}
 	return Isolation_ISOLATION_UNSPECIFIED
+}
+
+func (x *ListOffsetsRequest) GetUntilMs() int64 {
+	if x != nil && x.UntilMs != nil {
+		return *x.UntilMs
+	}
+	return 0
 }
 
 type isListOffsetsRequest_Position interface {
@@ -1038,7 +1048,7 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\vnext_offset\x18\x04 \x01(\x03R\n" +
 	"nextOffset\x12,\n" +
 	"\x12last_stable_offset\x18\x05 \x01(\x03R\x10lastStableOffset\x12$\n" +
-	"\x0elog_end_offset\x18\x06 \x01(\x03R\flogEndOffset\"\xec\x01\n" +
+	"\x0elog_end_offset\x18\x06 \x01(\x03R\flogEndOffset\"\x99\x02\n" +
 	"\x12ListOffsetsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -1047,9 +1057,11 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\bearliest\x18\x03 \x01(\bH\x00R\bearliest\x12\x18\n" +
 	"\x06latest\x18\x04 \x01(\bH\x00R\x06latest\x12#\n" +
 	"\ftimestamp_ms\x18\x05 \x01(\x03H\x00R\vtimestampMs\x127\n" +
-	"\tisolation\x18\x06 \x01(\x0e2\x19.streamhouse.v1.IsolationR\tisolationB\n" +
+	"\tisolation\x18\x06 \x01(\x0e2\x19.streamhouse.v1.IsolationR\tisolation\x12\x1e\n" +
+	"\buntil_ms\x18\a \x01(\x03H\x01R\auntilMs\x88\x01\x01B\n" +
 	"\n" +
-	"\bposition\"M\n" +
+	"\bpositionB\v\n" +
+	"\t_until_ms\"M\n" +
 	"\x13ListOffsetsResponse\x126\n" +
 	"\aoffsets\x18\x01 \x03(\v2\x1c.streamhouse.v1.ListedOffsetR\aoffsets\"\xb9\x01\n" +
 	"\fListedOffset\x12\x1c\n" +
