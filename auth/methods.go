@@ -240,6 +240,7 @@ var Methods = map[string]Method{
 	HTTPAPI + "GetRecord":       {Permissions: []Permission{ReadTopic}, Quota: access.ConsumeBytes},
 	HTTPAPI + "TailRecords":     {Permissions: []Permission{ReadTopic}, Quota: access.ConsumeBytes},
 	HTTPAPI + "SearchRecords":   {Permissions: []Permission{ReadTopic}, Quota: access.ConsumeBytes},
+	HTTPAPI + "ContinueSearch":  {Permissions: []Permission{ReadTopic}, Quota: access.ConsumeBytes},
 
 	// The HTTP API: groups.
 	HTTPAPI + "ListGroups":    {Permissions: []Permission{DescribeGroup}, AnyUser: true},
