@@ -1,9 +1,10 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useErrorBoundary, useRef } from "preact/hooks";
 import { api, sessionChanged } from "./api/client";
-import { useResource } from "./api/resource";
+import { Outage, useResource } from "./api/resource";
 import { Header } from "./components/header";
 import { Page } from "./components/layout";
+import { SignOutNotice, useSignOut } from "./components/sign-out";
 import { Empty, Loaded } from "./components/states";
 import { Text } from "./components/text";
 import { UnreachableBanner } from "./components/unreachable";
@@ -29,10 +30,7 @@ import { DeletedTopicsPage } from "./pages/topics/trash";
 import { TransactionsPage } from "./pages/transactions/list";
 import { TransactionPage } from "./pages/transactions/transaction";
 import { href, useRoute, type Route } from "./router";
-import { SessionContext } from "./session";
-
-/** This is shorter than the timeout of other requests, so that a frozen node is noticed early. */
-const sessionTimeoutMs = 8000;
+import { SessionContext, sessionTimeoutMs } from "./session";
 
 export function App(): VNode {
   const route = useRoute();
@@ -41,6 +39,7 @@ export function App(): VNode {
     api.GET("/session", { signal: AbortSignal.any([signal, AbortSignal.timeout(sessionTimeoutMs)]) }),
   );
   const { reload } = session;
+  const signOut = useSignOut(session.data);
   useEffect(() => {
     addEventListener(sessionChanged, reload);
     return () => removeEventListener(sessionChanged, reload);
@@ -62,8 +61,9 @@ export function App(): VNode {
       <a class="skip" href="#main">
         Skip to content
       </a>
-      <Header section={route.path[0]} session={session.data} onSignOut={reload} />
+      <Header section={route.path[0]} session={session.data} signOut={signOut} />
       <main id="main" ref={main} tabIndex={-1}>
+        <SignOutNotice signOut={signOut} />
         {session.data && <UnreachableBanner session={session} />}
         {session.data?.proxy_identity && (
           <p class="notice warning">
@@ -77,7 +77,9 @@ export function App(): VNode {
               <LoginPage onSignIn={reload} />
             ) : (
               <Boundary key={pageKey + s.user}>
-                <View route={route} onSignIn={reload} />
+                <Outage.Provider value={session.error?.reason === "UNREACHABLE" ? session.error : undefined}>
+                  <View route={route} onSignIn={reload} />
+                </Outage.Provider>
               </Boundary>
             )
           }

@@ -118,7 +118,22 @@ export function sentence(message: string): string {
  * line breaks are kept.
  */
 export function visible(text: string): string {
-  return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu, (c) => {
-    return `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  });
+  return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu, escaped);
+}
+
+function escaped(character: string): string {
+  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+}
+
+const whitespaceNames: Record<string, string> = {
+  "\n": "a line break",
+  "\t": "a tab",
+  " ": "a space at its start or end",
+};
+
+/** invisibleIn describes the first character that a reader of one line would miss, or mistake for a plain space. */
+export function invisibleIn(text: string): string | undefined {
+  // Joiners are left out, because emoji and several scripts need them.
+  const [found] = /(?![ \p{Join_Control}\u{e0020}-\u{e007f}])[\p{Cc}\p{Cf}\p{Z}]|^ | $/u.exec(text) ?? [];
+  return found && (whitespaceNames[found] ?? `the invisible character ${escaped(found)}`);
 }

@@ -2,6 +2,9 @@ import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 import type { Session } from "./api/schema";
 
+/** This is shorter than the timeout of other requests, so that a frozen node is noticed early. */
+export const sessionTimeoutMs = 8000;
+
 export const SessionContext = createContext<Session | undefined>(undefined);
 
 /** useSession returns the viewer's identity. Pages are rendered only after it has loaded. */

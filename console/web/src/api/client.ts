@@ -1,6 +1,7 @@
 import createClient from "openapi-fetch";
 import { root, segment } from "../paths";
-import type { paths } from "./schema";
+import { plainMessage } from "./messages";
+import type { ErrorInfo, paths } from "./schema";
 
 const prefix = `${root}/api/v1`;
 
@@ -40,14 +41,14 @@ export function toApiError(cause: unknown): ApiError {
 
 /** errorOf converts the body of an error response or event. A proxy may have sent something other than our JSON. */
 export function errorOf(body: unknown, status: number): ApiError {
-  const detail = (body as { error?: { reason?: string; message?: string } } | undefined)?.error;
+  const detail = (body as { error?: Partial<ErrorInfo> } | undefined)?.error;
   if (!detail?.reason && status >= 400 && status < 500) {
     const cause = [413, 414, 431].includes(status) ? " as too large" : "";
     return new ApiError("PROXY", `a proxy at ${location.host} rejected the request${cause} (HTTP status ${status})`);
   }
   if (!detail?.reason) return new ApiError("UNREACHABLE", `${location.host} responded with HTTP status ${status}`);
   if (detail.reason === "UNAUTHENTICATED") dispatchEvent(new Event(sessionChanged));
-  return new ApiError(detail.reason, detail.message ?? detail.reason);
+  return new ApiError(detail.reason, plainMessage(detail.message ?? detail.reason, detail.metadata?.field));
 }
 
 export interface Result<T> {

@@ -1,4 +1,5 @@
-import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { createContext } from "preact";
+import { useCallback, useContext, useEffect, useRef, useState } from "preact/hooks";
 import { request, toApiError, type ApiError, type Call } from "./client";
 
 /** Resource is the latest result of a request. After a failure, it keeps the last good data next to the error. */
@@ -12,6 +13,12 @@ export interface Resource<T> {
 
 /** How often a visible page refreshes. The nodes sample their metrics at the same interval. */
 export const pollMs = 5000;
+
+/**
+ * Outage is the error of the node that serves the page, while it does not respond. A frozen node leaves each request
+ * waiting for its long timeout, and until then the old data would pass for current.
+ */
+export const Outage = createContext<ApiError | undefined>(undefined);
 
 /** These errors mean that the viewer must no longer see the old data. */
 const finalReasons = /_NOT_FOUND$|^PERMISSION_DENIED$/;
@@ -58,7 +65,9 @@ export function useResource<T>(
   }, [id, reloads, latestInterval, latestCall]);
 
   const reload = useCallback(() => setReloads((n) => n + 1), []);
-  return state.id === id ? { ...state, reload } : { reload };
+  const outage = useContext(Outage);
+  if (state.id !== id) return { error: outage, reload };
+  return { ...state, error: state.error ?? (intervalMs === 0 ? undefined : outage), reload };
 }
 
 /** useLatest lets an effect use the newest value without restarting when the value changes. */

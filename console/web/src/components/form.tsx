@@ -1,7 +1,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useState } from "preact/hooks";
 import { ApiError } from "../api/client";
-import { sentence } from "../format";
+import { invisibleIn, sentence } from "../format";
 import { Text } from "./text";
 
 /** Values reads the fields of a submitted form. */
@@ -36,8 +36,24 @@ export class Values {
       .map((line) => {
         const at = line.indexOf("=");
         if (at < 0) throw new ApiError("INVALID_FIELD", `the line "${line}" does not have the form name=value`);
+        rejectInvisible(`the line "${line.trim()}"`, line.trim());
         return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
       });
+  }
+}
+
+/** rejectInvisible throws if text would be stored as something other than what the viewer sees. */
+export function rejectInvisible(what: string, text: string, remedy = "remove it"): void {
+  const found = invisibleIn(text);
+  if (found) throw new ApiError("INVALID_FIELD", `${what} contains ${found}; ${remedy}`);
+}
+
+/** checkInputs finds the mistakes in one-line fields that neither the viewer nor the browser can see. */
+function checkInputs(form: HTMLFormElement): void {
+  for (const input of form.querySelectorAll<HTMLInputElement>("input[type=text][name]")) {
+    const what = `the field ${input.labels?.[0]?.textContent ?? input.name}`;
+    if (input.required && input.value.trim() === "") throw new ApiError("INVALID_FIELD", `${what} has only spaces`);
+    if (input.value !== input.defaultValue) rejectInvisible(what, input.value.trim());
   }
 }
 
@@ -76,7 +92,11 @@ export function Form({ onSubmit, blocked, footer, children }: FormProps): VNode 
     if (busy || blocked) return;
     setBusy(true);
     setError("");
-    onSubmit(new Values(new FormData(event.currentTarget as HTMLFormElement)))
+    const run = async (form: HTMLFormElement): Promise<void> => {
+      checkInputs(form);
+      await onSubmit(new Values(new FormData(form)));
+    };
+    run(event.currentTarget as HTMLFormElement)
       .catch((cause: unknown) => setError(describeFailure(cause)))
       .finally(() => setBusy(false));
   };
@@ -142,11 +162,15 @@ export function NumberInput({ label, hint, initial, ...rest }: InputProps & { mi
   );
 }
 
+/** In a TextArea of one row, Enter does nothing, because the line break would be out of sight. */
 export function TextArea({ label, hint, initial, ...rest }: InputProps & { rows: number }): VNode {
   const first = useFirst(initial);
+  const onKeyDown = (event: KeyboardEvent): void => {
+    if (rest.rows === 1 && event.key === "Enter" && !event.isComposing) event.preventDefault();
+  };
   return (
     <Field label={label} hint={hint}>
-      {(link) => <textarea spellcheck={false} defaultValue={first} {...link} {...rest} />}
+      {(link) => <textarea spellcheck={false} defaultValue={first} onKeyDown={onKeyDown} {...link} {...rest} />}
     </Field>
   );
 }

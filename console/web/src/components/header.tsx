@@ -1,9 +1,9 @@
 import type { VNode } from "preact";
-import { api, request } from "../api/client";
 import type { Session } from "../api/schema";
 import { root } from "../paths";
 import { href } from "../router";
 import { setTheme, useTheme } from "../theme";
+import type { SignOut } from "./sign-out";
 import { Text } from "./text";
 
 const sections: { path?: string; label: string; needs?: Session["actions"][number] }[] = [
@@ -23,13 +23,10 @@ const sections: { path?: string; label: string; needs?: Session["actions"][numbe
 interface Props {
   section?: string;
   session?: Session;
-  onSignOut: () => void;
+  signOut: SignOut;
 }
 
-export function Header({ section, session, onSignOut }: Props): VNode {
-  const signOut = (): void => {
-    request((signal) => api.DELETE("/session", { signal })).then(onSignOut, onSignOut);
-  };
+export function Header({ section, session, signOut }: Props): VNode {
   const admitted = session && !session.login_required;
   return (
     <header class="top">
@@ -67,8 +64,8 @@ export function Header({ section, session, onSignOut }: Props): VNode {
         )}
         {admitted && session.user !== "ANONYMOUS" && <Text>{session.user}</Text>}
         {session?.signed_in && (
-          <button class="quiet" onClick={signOut}>
-            Sign out
+          <button class="quiet" disabled={signOut.busy} onClick={signOut.start}>
+            {signOut.busy ? "Signing out…" : "Sign out"}
           </button>
         )}
         {admitted && !session.signed_in && loginHelps(session) && <a href={href(["login"])}>Sign in</a>}

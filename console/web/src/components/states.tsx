@@ -20,6 +20,16 @@ export function Loaded<T>(props: { resource: Resource<T>; children: (data: T) =>
   );
 }
 
+/** Unchecked stands in for a warning that is absent when all is well, so that a failed request does not look like that. */
+export function Unchecked({ resource, what }: { resource: Resource<unknown>; what: string }): VNode | null {
+  if (!resource.error) return null;
+  return (
+    <p class="notice warning stale" role="status">
+      The console failed to check {what}. <Text>{sentence(resource.error.message)}</Text>
+    </p>
+  );
+}
+
 export function Loading(): VNode {
   return (
     <div class="loading" role="status" aria-label="Loading">
@@ -42,7 +52,7 @@ export function Failure({ error, onRetry }: { error: ApiError; onRetry: () => vo
     <div class="empty" role="alert">
       <p class="empty-title">{failureTitle(error.reason)}</p>
       <p>
-        <Text>{sentence(error.message.replace(/(no leader): context deadline exceeded.*/, "$1"))}</Text>
+        <Text>{sentence(error.message)}</Text>
       </p>
       <button onClick={onRetry}>Retry</button>
     </div>

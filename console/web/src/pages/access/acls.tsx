@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { ACL } from "../../api/schema";
-import { Action } from "../../components/dialog";
+import { Action, ActionForm, DialogButton } from "../../components/dialog";
 import { Checkbox, Input, Select, type Values } from "../../components/form";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
@@ -72,7 +72,16 @@ export function ACLs({ cursor }: { cursor?: string }): VNode {
     });
   }
   return (
-    <Card title="ACLs" aside={canAlter && <AddACL onDone={acls.reload} />}>
+    <Card
+      title="ACLs"
+      aside={
+        canAlter && (
+          <DialogButton label="Add ACL" look="primary">
+            {(close) => <NewACL onClose={close} onDone={acls.reload} />}
+          </DialogButton>
+        )
+      }
+    >
       <Loaded resource={acls}>
         {(page) =>
           page.total === 0 ? (
@@ -91,11 +100,11 @@ export function ACLs({ cursor }: { cursor?: string }): VNode {
   );
 }
 
-function AddACL({ onDone }: { onDone: () => void }): VNode {
+function NewACL({ onClose, onDone }: { onClose: () => void; onDone: () => void }): VNode {
   const [type, setType] = useState<keyof typeof resourceTypes>("topic");
   const [operation, setOperation] = useState<keyof typeof operations>("read");
   const [deny, setDeny] = useState(false);
-  const add = (values: Values): Promise<unknown> => {
+  const add = async (values: Values): Promise<void> => {
     const acl: ACL = {
       user: values.text("user"),
       host: values.text("host") || undefined,
@@ -105,17 +114,12 @@ function AddACL({ onDone }: { onDone: () => void }): VNode {
       operation,
       deny,
     };
-    return request((signal) => api.PATCH("/acls", { body: { add: [acl] }, signal }));
+    await request((signal) => api.PATCH("/acls", { body: { add: [acl] }, signal }));
+    onClose();
+    onDone();
   };
   return (
-    <Action
-      label="Add ACL"
-      submitLabel="Add"
-      look="primary"
-      confirmName={deny ? "deny" : undefined}
-      run={add}
-      onDone={onDone}
-    >
+    <ActionForm submitLabel="Add" confirmName={deny ? "deny" : undefined} onSubmit={add} onCancel={onClose}>
       <Input label="User" name="user" hint="A user's name, * for all users, or ANONYMOUS." required />
       <Select label="Operation" options={operations} value={operation} onChange={setOperation} />
       <Select label="Resource type" options={resourceTypes} value={type} onChange={setType} />
@@ -130,6 +134,6 @@ function AddACL({ onDone }: { onDone: () => void }): VNode {
         <input type="checkbox" checked={deny} onChange={(e) => setDeny(e.currentTarget.checked)} /> Deny the operation,
         even if another ACL allows it
       </label>
-    </Action>
+    </ActionForm>
   );
 }

@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { api, request, sessionChanged } from "../../api/client";
-import { Action } from "../../components/dialog";
+import { ActionForm, DialogButton } from "../../components/dialog";
 import { oneOf, Select } from "../../components/form";
 import { Page, Tabs } from "../../components/layout";
 import { href } from "../../router";
@@ -24,7 +24,14 @@ export function AccessPage({ tab: name, query }: { tab?: string; query: URLSearc
   const mode = oneOf(modes, useSession().security_mode, "off");
   const cursor = query.get("cursor") ?? undefined;
   return (
-    <Page title="Access" actions={useCan("alter_access") && <ChangeMode key={mode} current={mode} />}>
+    <Page
+      title="Access"
+      actions={
+        useCan("alter_access") && (
+          <DialogButton label="Change the mode">{(close) => <ModeForm current={mode} onClose={close} />}</DialogButton>
+        )
+      }
+    >
       <p class="notice">
         <strong>The security mode is “{mode}”.</strong> {modes[mode]}
       </p>
@@ -41,16 +48,15 @@ export function AccessPage({ tab: name, query }: { tab?: string; query: URLSearc
   );
 }
 
-function ChangeMode({ current }: { current: keyof typeof modes }): VNode {
+function ModeForm({ current, onClose }: { current: keyof typeof modes; onClose: () => void }): VNode {
   const [mode, setMode] = useState(current);
+  const change = async (): Promise<void> => {
+    await request((signal) => api.PUT("/security-mode", { body: { mode }, signal }));
+    onClose();
+    dispatchEvent(new Event(sessionChanged));
+  };
   return (
-    <Action
-      label="Change the mode"
-      submitLabel="Change"
-      confirmName={mode}
-      run={() => request((signal) => api.PUT("/security-mode", { body: { mode }, signal }))}
-      onDone={() => dispatchEvent(new Event(sessionChanged))}
-    >
+    <ActionForm submitLabel="Change" confirmName={mode} onSubmit={change} onCancel={onClose}>
       <Select
         label="Mode"
         options={{ off: "off", observe: "observe", enforce: "enforce" }}
@@ -58,6 +64,6 @@ function ChangeMode({ current }: { current: keyof typeof modes }): VNode {
         onChange={setMode}
         hint={modes[mode]}
       />
-    </Action>
+    </ActionForm>
   );
 }

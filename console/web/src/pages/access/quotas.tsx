@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { Quota } from "../../api/schema";
-import { Action } from "../../components/dialog";
+import { Action, ActionForm, DialogButton } from "../../components/dialog";
 import { Input, NumberInput, Select, type Values } from "../../components/form";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
@@ -56,7 +56,16 @@ export function Quotas({ cursor }: { cursor?: string }): VNode {
     });
   }
   return (
-    <Card title="Quotas" aside={canAlter && <SetQuota onDone={quotas.reload} />}>
+    <Card
+      title="Quotas"
+      aside={
+        canAlter && (
+          <DialogButton label="Set quota" look="primary">
+            {(close) => <NewQuota onClose={close} onDone={quotas.reload} />}
+          </DialogButton>
+        )
+      }
+    >
       <Loaded resource={quotas}>
         {(page) =>
           page.total === 0 ? (
@@ -75,17 +84,20 @@ export function Quotas({ cursor }: { cursor?: string }): VNode {
   );
 }
 
-function SetQuota({ onDone }: { onDone: () => void }): VNode {
+function NewQuota({ onClose, onDone }: { onClose: () => void; onDone: () => void }): VNode {
   const [kind, setKind] = useState<Quota["kind"]>("produce-bytes");
   const inBytes = kind.endsWith("bytes");
-  const set = (values: Values): Promise<unknown> =>
-    save({
+  const set = async (values: Values): Promise<void> => {
+    await save({
       user: values.text("user") || undefined,
       kind,
       per_second: (values.number("rate") ?? 0) * (inBytes ? 2 ** 20 : 1),
     });
+    onClose();
+    onDone();
+  };
   return (
-    <Action label="Set quota" submitLabel="Save" look="primary" run={set} onDone={onDone}>
+    <ActionForm submitLabel="Save" onSubmit={set} onCancel={onClose}>
       <Input
         label="User"
         name="user"
@@ -93,6 +105,6 @@ function SetQuota({ onDone }: { onDone: () => void }): VNode {
       />
       <Select label="Kind" options={kinds} value={kind} onChange={setKind} />
       <NumberInput label={inBytes ? "MiB per second" : "Per second"} name="rate" min={0.001} step="any" required />
-    </Action>
+    </ActionForm>
   );
 }

@@ -64,7 +64,9 @@ export function Tokens({ cursor }: { cursor?: string }): VNode {
           return (
             <>
               {tokens.length === 0 ? (
-                <Empty title="There are no tokens">
+                <Empty
+                  title={cursor || page.next_cursor ? "The users on this page have no tokens" : "There are no tokens"}
+                >
                   <p>A token identifies a user to the console, the HTTP API, gRPC and Kafka clients.</p>
                 </Empty>
               ) : (

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { Balance } from "../../api/schema";
-import { Action } from "../../components/dialog";
+import { ActionForm, DialogButton } from "../../components/dialog";
 import { Select } from "../../components/form";
 import { Page, Stat, Stats } from "../../components/layout";
 import { Incomplete, Loaded } from "../../components/states";
@@ -30,7 +30,14 @@ export function BalancePage(): VNode {
   return (
     <Page
       title="Balance"
-      actions={useCan("alter_cluster") && mode && <ChangeMode key={mode} current={mode} onDone={balance.reload} />}
+      actions={
+        useCan("alter_cluster") &&
+        mode && (
+          <DialogButton label="Change the mode">
+            {(close) => <ModeForm current={mode} onClose={close} onDone={balance.reload} />}
+          </DialogButton>
+        )
+      }
     >
       <div class="stack">
         <Loaded resource={balance}>
@@ -57,6 +64,7 @@ function shardPolicy(b: Balance): string {
 
 function Summary({ balance: b }: { balance: Balance }): VNode {
   const traffic = b.shards.reduce((sum, shard) => sum + total(shard.traffic), 0);
+  const silent = b.nodes.filter((n) => !n.traffic).map((n) => n.node);
   return (
     <section class="card" aria-label="Summary">
       <Stats>
@@ -65,13 +73,13 @@ function Summary({ balance: b }: { balance: Balance }): VNode {
           {b.imbalance.toFixed(2)}
         </Stat>
         <Stat label="Traffic" note={`In and out, over ${duration(b.window_ms / 1000)}`}>
-          {bytesPerSecond(traffic)}
+          {bytesPerSecond(traffic === 0 && silent.length > 0 ? undefined : traffic)}
         </Stat>
         <Stat label="Shards" note={shardPolicy(b)}>
           {count(b.shards.length)}
         </Stat>
       </Stats>
-      <Incomplete nodes={b.nodes.filter((n) => !n.traffic).map((n) => n.node)} />
+      <Incomplete nodes={silent} />
       {b.shrink_to && (
         <p class="notice warning">
           The cluster is shrinking to node <Text>{b.shrink_to}</Text>.
@@ -81,16 +89,16 @@ function Summary({ balance: b }: { balance: Balance }): VNode {
   );
 }
 
-function ChangeMode({ current, onDone }: { current: Mode; onDone: () => void }): VNode {
+function ModeForm({ current, onClose, onDone }: { current: Mode; onClose: () => void; onDone: () => void }): VNode {
   const [mode, setMode] = useState(current);
+  const change = async (): Promise<void> => {
+    await request((signal) => api.PUT("/cluster/balance/mode", { body: { mode }, signal }));
+    onClose();
+    onDone();
+  };
   return (
-    <Action
-      label="Change the mode"
-      submitLabel="Change"
-      run={() => request((signal) => api.PUT("/cluster/balance/mode", { body: { mode }, signal }))}
-      onDone={onDone}
-    >
+    <ActionForm submitLabel="Change" onSubmit={change} onCancel={onClose}>
       <Select label="Balancer" options={modeLabels} value={mode} onChange={setMode} hint={modeHints[mode]} />
-    </Action>
+    </ActionForm>
   );
 }

@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
-import type { Fitness, Node } from "../../api/schema";
+import type { Cluster, Fitness, Node } from "../../api/schema";
 import { Badge, Text, type Tone } from "../../components/text";
-import { plural } from "../../format";
+import { list, plural } from "../../format";
 
 const badges: Record<Fitness["state"], [Tone, string]> = {
   fit: ["good", "Fit"],
@@ -22,22 +22,37 @@ export function FitnessBadge({ fitness }: { fitness: Fitness }): VNode {
 }
 
 /** LeadershipLimits names the nodes that are busy, or lead less than their share, without being a problem. */
-export function LeadershipLimits({ nodes }: { nodes: Node[] }): VNode {
+export function LeadershipLimits({ cluster }: { cluster: Cluster }): VNode {
   return (
     <>
-      {nodes.flatMap(limitsOf).map((text) => (
-        <p key={text} class="muted">
-          <Text>{text}</Text>
-        </p>
-      ))}
+      {cluster.nodes
+        .flatMap((node) => limitsOf(node, cluster))
+        .map((text) => (
+          <p key={text} class="muted">
+            <Text>{text}</Text>
+          </p>
+        ))}
     </>
   );
 }
 
-function limitsOf(node: Node): string[] {
+/** describeCordon says what the node leads, because a cordon never leaves a shard without a leader. */
+function describeCordon(node: Node, cluster: Cluster): string {
+  const led = [
+    ...(node.leaders > 0 ? [plural(node.leaders, "shard")] : []),
+    ...(cluster.metadata.leader === node.id ? ["the metadata"] : []),
+  ];
+  if (led.length === 0) return `${node.id} is cordoned, and leads nothing.`;
+  const cause = cluster.nodes.every((n) => n.cordoned)
+    ? "because all nodes are cordoned"
+    : "until another node can take over";
+  return `${node.id} is cordoned, but still leads ${list(led)}, ${cause}.`;
+}
+
+function limitsOf(node: Node, cluster: Cluster): string[] {
   const { id, cordoned } = node;
   const f = fitnessOf(node);
-  const limits = cordoned ? [`${id} is cordoned, so leaders are kept off it.`] : [];
+  const limits = cordoned ? [describeCordon(node, cluster)] : [];
   if (node.busy) {
     const topic = node.busiest_topic ? ` Its busiest topic is ${node.busiest_topic}.` : "";
     const user = node.heaviest_client_user ? ` of user ${node.heaviest_client_user}` : "";

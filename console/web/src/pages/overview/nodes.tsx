@@ -10,8 +10,15 @@ import { FitnessBadge, fitnessOf } from "./fitness";
 
 const shownRoles = ["leader", "follower", "lagging", "stalled", "down"] as const;
 
+interface Props {
+  cluster: Cluster;
+  /** The status could not be refreshed, so the nodes may be in any state. */
+  stale: boolean;
+  onChange: () => void;
+}
+
 /** Nodes draws each node with a cell for every shard. A shard has the same position on all nodes. */
-export function Nodes({ cluster, onChange }: { cluster: Cluster; onChange: () => void }): VNode {
+export function Nodes({ cluster, stale, onChange }: Props): VNode {
   return (
     <Card
       title="Nodes and their shards"
@@ -27,7 +34,7 @@ export function Nodes({ cluster, onChange }: { cluster: Cluster; onChange: () =>
     >
       <div class="nodes">
         {cluster.nodes.map((node) => (
-          <NodeBox key={node.id} node={node} cluster={cluster} onChange={onChange} />
+          <NodeBox key={node.id} node={node} cluster={cluster} stale={stale} onChange={onChange} />
         ))}
       </div>
     </Card>
@@ -62,7 +69,7 @@ function describeRoles(node: Node, shards: Shard[]): string {
   return roles.map((role) => `${role}: ${numbered("shard", of(role))}`).join("; ") || "no shards";
 }
 
-function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; onChange: () => void }): VNode {
+function NodeBox({ node, cluster, stale, onChange }: Props & { node: Node }): VNode {
   const canAlter = useCan("alter_cluster");
   const fitness = fitnessOf(node);
   const unfit = fitness.state === "unfit";
@@ -79,12 +86,14 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
         <h3 title={node.version && `Version ${node.version}`}>
           <Text>{node.id}</Text>
         </h3>
-        {isUp(node) ? (
+        {stale ? (
+          <Badge tone="neutral">Unknown</Badge>
+        ) : isUp(node) ? (
           <Badge tone="good">Up</Badge>
         ) : (
           <Badge tone="bad">{node.alive ? "Not responding" : "Down"}</Badge>
         )}
-        {node.alive && <FitnessBadge fitness={fitness} />}
+        {node.alive && !stale && <FitnessBadge fitness={fitness} />}
         {node.cordoned && <Badge tone="warning">Cordoned</Badge>}
         {node.state !== "active" && <Badge tone="warning">{node.state}</Badge>}
       </div>
@@ -109,10 +118,10 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
         ))}
       </div>
       {node.disk && <Disk disk={node.disk} />}
-      <Impact node={node} state={cluster.state} />
+      {!stale && <Impact node={node} state={cluster.state} />}
       {canAlter && (
         <div class="node-actions">
-          <CordonAction node={node} onChange={onChange} />
+          <CordonAction node={node} last={cluster.nodes.every((n) => n === node || n.cordoned)} onChange={onChange} />
           <DrainAction node={node} onChange={onChange} />
         </div>
       )}
@@ -149,7 +158,7 @@ function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode
   return <p class="impact warning">If it stops, {lost.join(" as well as ")} will be unavailable.</p>;
 }
 
-function CordonAction({ node, onChange }: { node: Node; onChange: () => void }): VNode {
+function CordonAction({ node, last, onChange }: { node: Node; last: boolean; onChange: () => void }): VNode {
   const params = { path: { node: node.id } };
   const label = node.cordoned ? "Uncordon" : "Cordon";
   const path = node.cordoned ? "/cluster/nodes/{node}/uncordon" : "/cluster/nodes/{node}/cordon";
@@ -165,7 +174,9 @@ function CordonAction({ node, onChange }: { node: Node; onChange: () => void }):
       <p>
         {node.cordoned
           ? "The node receives leaderships again, if it is fit."
-          : "The node keeps its replicas, but transfers its leaderships and receives no new ones until you uncordon it."}
+          : last
+            ? "No other node is uncordoned, so this node keeps its leaderships until you uncordon one."
+            : "The node keeps its replicas, but transfers its leaderships and receives no new ones until you uncordon it."}
       </p>
     </Action>
   );

@@ -5,7 +5,7 @@ import type { Cluster, Fitness } from "../../api/schema";
 import { FirstSteps } from "../../components/first-steps";
 import { Card, Page, Stat, Stats } from "../../components/layout";
 import { Panels, useDashboard } from "../../components/panel";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, Unchecked } from "../../components/states";
 import { Text } from "../../components/text";
 import { bytes, count, duration, recent, sentence, unknown } from "../../format";
 import { href } from "../../router";
@@ -50,10 +50,11 @@ function Overview(): VNode {
         <>
           <Verdict cluster={c} stale={stale} />
           <MirrorProblems mirrors={mirrors.data?.mirrors ?? []} />
+          <Unchecked resource={mirrors} what="the mirrors" />
           {c.nodes.length > 0 && (
             <div class="columns">
               <div class="stack">
-                <Nodes cluster={c} onChange={cluster.reload} />
+                <Nodes cluster={c} stale={stale} onChange={cluster.reload} />
                 {c.topics === 0 && !c.outdated ? (
                   <Card title="There are no topics yet">
                     <FirstSteps />
@@ -114,7 +115,7 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
             ))}
           </ul>
         )}
-        <LeadershipLimits nodes={c.nodes} />
+        <LeadershipLimits cluster={c} />
         {c.outdated && (
           <p class="notice warning">
             Node <Text>{c.node_id}</Text> cannot reach a metadata leader. This is what it knows
@@ -126,14 +127,12 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
         )}
       </div>
       <Stats>
-        <Stat label="Nodes up">
-          {c.nodes.filter(isUp).length} of {c.nodes.length}
-        </Stat>
+        <Stat label="Nodes up">{stale ? unknown : `${c.nodes.filter(isUp).length} of ${c.nodes.length}`}</Stat>
         <Stat label="Fit to lead" note={unassessed > 0 ? `${unassessed} unknown` : undefined}>
-          {unassessed === c.nodes.length ? unknown : `${withFitness("fit")} of ${c.nodes.length}`}
+          {stale || unassessed === c.nodes.length ? unknown : `${withFitness("fit")} of ${c.nodes.length}`}
         </Stat>
         <Stat label="Metadata voters" note={`Quorum is ${c.metadata.quorum}`}>
-          {count(c.metadata.current)} in sync
+          {stale ? unknown : `${count(c.metadata.current)} in sync`}
         </Stat>
         <Stat label="Topics">
           <a href={href(["topics"])}>{count(c.topics)}</a>

@@ -1,13 +1,14 @@
 import type { VNode } from "preact";
+import { useEffect, useRef } from "preact/hooks";
 import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
-import type { Queue, Record as LogRecord } from "../../api/schema";
+import type { Queue, Record as LogRecord, RedrivenLetters } from "../../api/schema";
 import { isNull, valueOf } from "../../bytes";
 import { Card } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, Unchecked } from "../../components/states";
 import { Pager, Table, type Column } from "../../components/table";
-import { Text } from "../../components/text";
-import { plural, recent, unknown } from "../../format";
+import { Badge, Text } from "../../components/text";
+import { count, plural, recent, unknown } from "../../format";
 import { href } from "../../router";
 import { MissingPartitions, Preview, SkippedRecords } from "../records/list";
 import { recordHref } from "../records/selection";
@@ -70,23 +71,49 @@ function AutomaticLetters({ queue, cursor }: { queue: Queue; cursor?: string }):
   );
 }
 
+function isRedriven({ ranges }: RedrivenLetters, topic: string, letter: LogRecord): boolean {
+  const offset = BigInt(letter.offset);
+  return ranges.some(
+    (r) => r.topic === topic && r.partition === letter.partition && BigInt(r.from) <= offset && offset < BigInt(r.to),
+  );
+}
+
 /** Like the other lists of records, Letters does not poll. It reloads when letters start or stop waiting. */
 function Letters({ queue, topic, cursor }: { queue: Queue; topic: string; cursor?: string }): VNode {
   const path = { topic };
   const query = { limit: 50, max_value_bytes: 1024, decode: true };
   const page = useResource(
-    [topic, cursor, Boolean(queue.dead_letters)],
+    [topic, cursor],
     (signal) =>
       cursor
         ? api.POST("/topics/{topic}/records/next", { params: { path, query }, body: { cursor }, signal })
         : api.GET("/topics/{topic}/records", { params: { path, query: { ...query, from: "end" } }, signal }),
     0,
   );
+  const params = { path: { queue: queue.name } };
+  const redriven = useResource([params], (signal) => api.GET("/queues/{queue}/redriven", { params, signal }));
+  const counted = useRef(queue.dead_letters);
+  const [reloadPage, reloadRedriven] = [page.reload, redriven.reload];
+  useEffect(() => {
+    if (counted.current === queue.dead_letters) return;
+    counted.current = queue.dead_letters;
+    reloadPage();
+    reloadRedriven();
+  }, [queue.dead_letters, reloadPage, reloadRedriven]);
   // An automatic topic does not exist before its first letter.
   if (topic.startsWith(automaticPrefix) && page.error?.reason === "TOPIC_NOT_FOUND")
     return <Empty title="There are no dead letters" />;
   const letters = page.data?.records.filter((r) => header(r, "group") === queue.name) ?? [];
+  const covered = redriven.error ? undefined : redriven.data;
+  const waiting = covered && new Set(letters.filter((r) => !isRedriven(covered, topic, r)));
   const columns: Column<LogRecord>[] = [
+    {
+      title: "State",
+      cell: (r) => {
+        if (!waiting) return unknown;
+        return waiting.has(r) ? <Badge tone="warning">Waiting</Badge> : <Badge tone="neutral">Redriven</Badge>;
+      },
+    },
     {
       title: "Original record",
       cell: (r) => {
@@ -119,14 +146,22 @@ function Letters({ queue, topic, cursor }: { queue: Queue; topic: string; cursor
     <Card
       title="Dead letters, newest first"
       aside={
-        <button class="quiet" onClick={page.reload}>
-          Refresh
-        </button>
+        <>
+          {waiting && letters.length > 0 && (
+            <span class="muted">
+              {count(waiting.size)} waiting and {count(letters.length - waiting.size)} redriven on this page
+            </span>
+          )}
+          <button class="quiet" onClick={page.reload}>
+            Refresh
+          </button>
+        </>
       }
     >
       <Loaded resource={page}>
         {({ records, more, skipped, next_cursor: next, unavailable_partitions: missing }) => (
           <>
+            <Unchecked resource={redriven} what="which letters were redriven" />
             <SkippedRecords count={skipped} />
             <MissingPartitions partitions={missing} />
             {records.length > letters.length && (
@@ -156,7 +191,8 @@ function Letters({ queue, topic, cursor }: { queue: Queue; topic: string; cursor
               <a href={href(["topics", topic])}>
                 <Text>{topic}</Text>
               </a>{" "}
-              until retention deletes them, even after a redrive.
+              until retention deletes them, even after a redrive has delivered or skipped them. A job with several
+              waiting letters counts once.
             </p>
           </>
         )}

@@ -28,7 +28,7 @@ const columns: Column<QueueSummary>[] = [
     cell: (q) => (
       <>
         <QueueLink name={q.name}>{q.name}</QueueLink>{" "}
-        {q.unavailable_partitions > 0 && <Badge tone="warning">Incomplete</Badge>}{" "}
+        {(q.unavailable_partitions > 0 || q.hidden_topics) && <Badge tone="warning">Incomplete</Badge>}{" "}
         {q.deleted_topics && <Badge tone="bad">Topic deleted</Badge>}{" "}
         {Boolean(q.unusable_due_times) && <Badge tone="warning">Unusable due times</Badge>}
       </>
@@ -78,6 +78,11 @@ export function QueuesPage({ query }: { query: URLSearchParams }): VNode {
               <>
                 {list.queues.some((q) => q.unavailable_partitions > 0) && (
                   <p class="notice warning">Incomplete figures omit the partitions for which no leader responded.</p>
+                )}
+                {list.queues.some((q) => q.hidden_topics) && (
+                  <p class="notice warning">
+                    Incomplete figures omit the topics that you do not have permission to see.
+                  </p>
                 )}
                 <Table label="Queues" columns={columns} rows={list.queues} rowKey={(q) => q.name} />
                 <Pager page={list} shown={list.queues.length} cursor={cursor} unit="on this page" />

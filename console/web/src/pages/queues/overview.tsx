@@ -7,7 +7,6 @@ import { Table, type Column } from "../../components/table";
 import { Badge, Text } from "../../components/text";
 import { count, plural, sentence, unknown } from "../../format";
 import { href } from "../../router";
-import { useRestricted } from "../../session";
 import { memberColumns } from "../groups/members";
 import { Blockers } from "../transactions/blockers";
 import { countColumns, readsCommitted, states } from "./states";
@@ -31,6 +30,9 @@ export function Problems({ queue }: { queue: Queue }): VNode {
         <p class="notice warning">
           These figures omit {plural(queue.unavailable_partitions, "partition")}, because no leader responded.
         </p>
+      )}
+      {queue.hidden_topics && (
+        <p class="notice warning">These figures omit the topics that you do not have permission to see.</p>
       )}
       {[...errors].slice(0, shownErrors).map((error) => (
         <p key={error} class="notice bad">
@@ -101,7 +103,6 @@ function problemOf(p: QueuePartition): string {
 }
 
 function Partitions({ queue }: { queue: Queue }): VNode {
-  const restricted = useRestricted();
   const columns: Column<QueuePartition>[] = [
     {
       title: "Partition",
@@ -121,7 +122,7 @@ function Partitions({ queue }: { queue: Queue }): VNode {
   return (
     <Card title="Partitions">
       {queue.partitions.length === 0 ? (
-        <Empty title={`The queue has no topics${restricted ? " that you may see" : ""}`} />
+        <Empty title={`The queue has no topics${queue.hidden_topics ? " that you may see" : ""}`} />
       ) : (
         <Table
           label="Partitions"

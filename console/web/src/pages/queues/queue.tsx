@@ -85,8 +85,10 @@ function Counts({ queue: q }: { queue: Queue }): VNode {
         </Stat>
       ))}
       {q.dead_letter_topic && (
-        <Stat label="Dead letters" note="Stored, not redriven">
-          <a href={href(["queues", q.name, "letters"])}>{count(q.dead_letters)}</a>
+        <Stat label="Dead letters" note="Waiting for a redrive">
+          <a href={href(["queues", q.name, "letters"])}>
+            {count(q.hidden_topics && q.dead_letters === 0 ? undefined : q.dead_letters)}
+          </a>
         </Stat>
       )}
       <Stat label="Dropped" note="Without a dead letter">

@@ -29,11 +29,12 @@ interface Counted {
   dropped?: QueueDrops;
   oldest_due_age_ms?: number;
   unavailable_partitions?: number;
+  hidden_topics?: boolean;
 }
 
-/** known discards a zero that omits unavailable partitions, because those may hold records. */
+/** known discards a zero that omits unavailable partitions or hidden topics, because those may hold records. */
 export const known = (row: Counted, n?: number): number | undefined =>
-  n === 0 && row.unavailable_partitions ? undefined : n;
+  n === 0 && (row.unavailable_partitions || row.hidden_topics) ? undefined : n;
 
 /** deadJobs adds the stored letters of a queue to its dead records. It discards a zero that omits uncounted letters. */
 export function deadJobs(row: Counted): number | undefined {

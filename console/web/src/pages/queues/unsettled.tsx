@@ -70,7 +70,9 @@ export function Unsettled({ queue, query }: { queue: Queue; query: URLSearchPara
         {(list) => (
           <>
             {list.records.length === 0 ? (
-              <Empty title={`There are no ${state ?? "unsettled"} records here`} />
+              <Empty
+                title={`There are no ${state ?? "unsettled"} records ${queue.hidden_topics ? "that you may see" : "here"}`}
+              />
             ) : (
               <Table
                 label="Unsettled records"

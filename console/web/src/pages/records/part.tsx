@@ -3,7 +3,8 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { DecodedField } from "../../api/schema";
 import { base64Of, isNull, type Field } from "../../bytes";
-import { Input, NumberInput, Select, TextArea, type Values } from "../../components/form";
+import { Input, NumberInput, rejectInvisible, Select, TextArea, type Values } from "../../components/form";
+import { invisibleIn } from "../../format";
 
 export type Part = "key" | "value";
 
@@ -24,7 +25,7 @@ interface Draft {
 }
 
 /** draftOf returns what the form starts with. A text area would alter carriage returns, and hide control characters. */
-function draftOf(original?: Original): Draft {
+function draftOf(part: Part, original?: Original): Draft {
   if (!original) return { encoding: "text", text: "" };
   const { field, decoded } = original;
   if (isNull(field)) return { encoding: "null", text: "" };
@@ -32,7 +33,9 @@ function draftOf(original?: Original): Draft {
   if (decoded?.json && decoded.subject && !decoded.ambiguity) {
     return { encoding: "schema", text: decoded.json, subject: decoded.subject, version: decoded.version };
   }
-  if (field.text !== undefined && !/(?![\t\n])\p{Cc}/u.test(field.text)) return { encoding: "text", text: field.text };
+  const { text } = field;
+  if (text !== undefined && !(part === "key" ? invisibleIn(text) : /(?![\t\n])\p{Cc}/u.test(text)))
+    return { encoding: "text", text };
   return { encoding: "base64", text: base64Of(field) };
 }
 
@@ -45,13 +48,16 @@ export function readPart(values: Values, part: Part, original?: Original): Field
     version: values.number(`${part}-version`),
     message: values.text(`${part}-message`) || undefined,
   };
-  if (original && JSON.stringify(draft) === JSON.stringify(draftOf(original))) return original.field;
+  if (original && JSON.stringify(draft) === JSON.stringify(draftOf(part, original))) return original.field;
   if (draft.encoding === "null" || (part === "key" && draft.text === "")) return {};
+  if (part === "key" && draft.encoding === "text") {
+    rejectInvisible("the key", draft.text, "remove it, or use the encoding Base64 if it belongs to the key");
+  }
   return draft.encoding === "base64" ? { base64: draft.text.replace(/\s/g, "") } : draft;
 }
 
 export function PartInput({ part, topic, original }: { part: Part; topic: string; original?: Original }): VNode {
-  const [first] = useState(() => draftOf(original));
+  const [first] = useState(() => draftOf(part, original));
   const [encoding, setEncoding] = useState(first.encoding);
   const isKey = part === "key";
   const label = isKey ? "Key" : "Value";
@@ -84,7 +90,7 @@ export function PartInput({ part, topic, original }: { part: Part; topic: string
           label={label}
           name={part}
           initial={first.text}
-          rows={isKey ? 1 : 5}
+          rows={isKey ? (encoding === "schema" ? 3 : 1) : 5}
           placeholder={isKey && original?.field.text !== "" ? "No key" : undefined}
         />
       )}

@@ -26,6 +26,7 @@ export function WriteRecord({ topic, original, reading, disabled, onDone }: Prop
   const oldValue = original && { field: valueOf(original), decoded: original.value_decoded };
   const oldHeaders = original?.headers ?? [];
   const write = async (values: Values): Promise<void> => {
+    setWritten(undefined); // After a failure, the notice of an earlier write would pass for the result.
     const key = readPart(values, "key", oldKey);
     const value = readPart(values, "value", oldValue);
     // The node names a schema in a prefix, which a reader would take for data if a header named one too.

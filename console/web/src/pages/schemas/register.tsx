@@ -76,17 +76,26 @@ function SchemaForm({ subject, latest, mayRegister, onClose }: FormProps): VNode
     setVerdict(undefined);
     const params = { query: { subject: subject ?? values.text("subject") } };
     const body = { type, schema: values.raw("schema"), references: parseReferences(values) };
-    const check = async (): Promise<void> =>
-      setVerdict(await request((signal) => api.POST("/subjects/check", { params, body, signal })));
-    if (!register) return check();
+    const check = (): Promise<SchemaVerdict> =>
+      request((signal) => api.POST("/subjects/check", { params, body, signal }));
+    if (!register) {
+      setVerdict(await check());
+      return;
+    }
     try {
-      const { version } = await request((signal) => api.POST("/subjects/versions", { params, body, signal }));
+      const { version, existed } = await request((signal) => api.POST("/subjects/versions", { params, body, signal }));
+      if (existed) {
+        setVerdict({ compatible: true, problems: [], registered_version: version });
+        return;
+      }
       onClose();
       navigate(subjectHref(params.query.subject, { version }));
     } catch (cause) {
-      // The check returns the same findings as a list.
       if (!(cause instanceof ApiError) || cause.reason !== "INCOMPATIBLE_SCHEMA") throw cause;
-      await check();
+      // The check returns the same findings as a list, unless the subject has just changed.
+      const findings = await check().catch(() => undefined);
+      if (findings?.compatible !== false) throw cause;
+      setVerdict(findings);
     }
   };
   const forgetVerdict = (): void => setVerdict(undefined);
@@ -134,6 +143,14 @@ function reveal(element: HTMLElement | null): void {
 }
 
 function Findings({ verdict }: { verdict: SchemaVerdict }): VNode {
+  if (verdict.registered_version)
+    return (
+      <p class="notice" ref={reveal}>
+        <strong>Nothing was registered.</strong> The subject already has this schema as version{" "}
+        {verdict.registered_version}, and producers can use it. Registering it again does not add a version, or make it
+        the latest.
+      </p>
+    );
   if (verdict.compatible)
     return (
       <p class="notice good" ref={reveal}>

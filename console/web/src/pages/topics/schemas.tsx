@@ -2,6 +2,7 @@ import type { VNode } from "preact";
 import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { Topic, TopicConfig } from "../../api/schema";
+import { Unchecked } from "../../components/states";
 import { count } from "../../format";
 import { href } from "../../router";
 import { SubjectLink } from "../schemas/names";
@@ -23,13 +24,20 @@ export function TopicSchemas({ topic }: { topic: Topic }): VNode {
 
 function WithValidation({ topic }: { topic: Topic }): VNode {
   const params = { path: { topic: topic.name } };
-  const { data } = useResource([params], (signal) => api.GET("/topics/{topic}/configs", { params, signal }));
-  return <Subjects topic={topic} validation={data && validationOf(data.configs)} />;
+  const configs = useResource([params], (signal) => api.GET("/topics/{topic}/configs", { params, signal }));
+  return (
+    <>
+      <Subjects topic={topic} validation={configs.data && validationOf(configs.data.configs)} />
+      <Unchecked resource={configs} what="the topic's schema validation" />
+    </>
+  );
 }
 
 function Subjects({ topic, validation }: { topic: Topic; validation?: string }): VNode | null {
   const params = { query: { topic: topic.name, limit: shownSubjects } };
-  const { data } = useResource([params], (signal) => api.GET("/subjects", { params, signal }));
+  const subjects = useResource([params], (signal) => api.GET("/subjects", { params, signal }));
+  const { data } = subjects;
+  if (subjects.error) return <Unchecked resource={subjects} what="the topic's schemas" />;
   if (!data || (data.total === 0 && !validation)) return null;
   return (
     <dl class="topic-schemas">

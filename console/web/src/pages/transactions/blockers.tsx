@@ -1,6 +1,7 @@
 import type { VNode } from "preact";
 import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
+import { Unchecked } from "../../components/states";
 import { plural } from "../../format";
 import { href } from "../../router";
 import { age, Blocked, blocked, TransactionLink } from "./states";
@@ -20,8 +21,9 @@ interface Props {
 export function Blockers({ topics, group }: Props): VNode | null {
   const topic = group === undefined && topics.length === 1 ? topics[0] : undefined;
   const params = { query: { topic, blocking: true, older_than_ms: notableAgeMs, limit: 1000 } };
-  const { data } = useResource([params], (signal) => api.GET("/transactions", { params, signal }));
-  if (!data) return null;
+  const resource = useResource([params], (signal) => api.GET("/transactions", { params, signal }));
+  const { data } = resource;
+  if (!data || resource.error) return <Unchecked resource={resource} what="whether transactions block reads" />;
   const wanted = new Set(topics);
   const blockers = data.transactions
     .map((t) => ({
