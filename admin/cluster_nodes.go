@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -72,6 +73,9 @@ func (a *Cluster) setNodeState(ctx context.Context, nodeID string, state fsm.Nod
 
 // changeNode proposes a command, and logs the change that it makes.
 func (a *Cluster) changeNode(ctx context.Context, change string, cmd *metav1.Command) error {
+	if err := a.meta.View().Guard(cmd, precondition.All(ctx)); err != nil {
+		return err
+	}
 	_, err := a.cfg.Commands.Propose(ctx, cmd)
 	if err == nil { // A cluster without ACLs has no audit log that would explain why replicas or leaders start to move.
 		a.log.InfoContext(ctx, "changed the state of a node", "change", change)

@@ -135,7 +135,11 @@ func (a *Groups) DeleteGroup(ctx context.Context, r *streamhousev1.DeleteGroupRe
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.broker.RunGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}})
+	revision, err := a.broker.GuardGroup(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	_, err = a.broker.RunGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}, Revision: revision})
 	if err != nil && reason.Of(err).Reason == reason.GroupNotFound {
 		return nil, a.groupNotFound(ctx, name)
 	}

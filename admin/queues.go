@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -73,7 +74,11 @@ func (a *Queues) findQueue(ctx context.Context, op access.Operation, name string
 	if err := a.auth.Authorize(ctx, op, access.Group(name)); err != nil {
 		return nil, nil, err
 	}
-	return a.queues.FindCurrent(ctx, name)
+	view, g, err := a.queues.FindCurrent(ctx, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	return view, g, view.CheckPreconditions(precondition.All(ctx))
 }
 
 // withLatestView calls change with up-to-date metadata, and again if another request has changed the configs first.

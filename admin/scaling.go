@@ -38,7 +38,7 @@ func (a *Scaling) PinPartitions(ctx context.Context, r *streamhousev1.PinPartiti
 	if err != nil {
 		return nil, err
 	}
-	ids, err := selectPartitions(view, r.GetTopic(), r.GetPartitions())
+	ids, err := selectPartitions(ctx, view, r.GetTopic(), r.GetPartitions())
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ func (a *Scaling) MovePartitions(ctx context.Context, r *streamhousev1.MoveParti
 	if !toShard && r.GetNodeId() == "" {
 		return nil, reason.Invalid("destination", "must be either a shard or a node")
 	}
-	ids, err := selectPartitions(view, r.GetTopic(), r.GetPartitions())
+	ids, err := selectPartitions(ctx, view, r.GetTopic(), r.GetPartitions())
 	if err != nil {
 		return nil, err
 	}
@@ -68,14 +68,18 @@ func (a *Scaling) CancelMove(ctx context.Context, r *streamhousev1.CancelMoveReq
 
 // selectPartitions returns the ids of the given partitions of a topic, or of all its partitions if numbers is empty.
 // The caller may modify the result.
-func selectPartitions(view *fsm.View, topic string, numbers []int32) ([]uint64, error) {
+func selectPartitions(ctx context.Context, view *fsm.View, topic string, numbers []int32) ([]uint64, error) {
 	t, ok := view.Topic(topic)
 	switch {
 	case topic == "":
 		return nil, reason.Invalid("topic", "must be set")
 	case !ok:
 		return nil, locate.TopicNotFound(topic)
-	case len(numbers) == 0:
+	}
+	if err := locate.CheckTopic(ctx, t); err != nil {
+		return nil, err
+	}
+	if len(numbers) == 0 {
 		return slices.Clone(t.PartitionIDs), nil
 	}
 	var ids []uint64

@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/clustertime"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -262,6 +263,9 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	if err != nil {
 		return nil, err
 	}
+	if err := locate.CheckTopic(ctx, t); err != nil {
+		return nil, err
+	}
 	if err := r.CheckNotMirrored(ctx, t); err != nil {
 		return nil, err
 	}
@@ -290,6 +294,9 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 		Name: c.Name, Partitions: uint32(c.Partitions), SetConfig: config, UnsetConfig: c.Unset,
 		ConfigChecksum: c.BasedOn, EnableCompaction: c.EnableCompaction, TimeMs: r.nowMs(),
 	})
+	if err := r.a.meta.View().Guard(command, precondition.All(ctx)); err != nil {
+		return nil, err
+	}
 	if c.EnableCompaction {
 		if err := r.checkEnableCompaction(t, config, c.Unset); err != nil {
 			return nil, err
@@ -352,6 +359,9 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 	planned := make(map[[16]byte]bool)
 	for i, ref := range refs {
 		t, err := r.FindAuthorized(ctx, access.Delete, ref)
+		if err == nil {
+			err = locate.CheckTopic(ctx, t)
+		}
 		switch {
 		case err != nil:
 		case ref.ID != [16]byte{} && ref.ID != t.UUID:

@@ -99,6 +99,9 @@ func (a *Topics) planRestore(ctx context.Context, view *fsm.View, r *streamhouse
 		return nil, err
 	}
 	if successor, taken := view.Topic(plan.command.GetName()); taken && r.GetReplace() {
+		if err := locate.CheckTopic(ctx, successor); err != nil {
+			return nil, err
+		}
 		plan.successor, plan.command.Replace = successor, request.deleteCommand(ctx, successor)
 	}
 	plan.restored, err = view.PlanUndelete(plan.command)

@@ -6,10 +6,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/precondition"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // Topics creates, changes, describes and deletes topics.
@@ -122,7 +126,19 @@ func (a *Topics) AlterOneTopic(ctx context.Context, c TopicChange) (*fsm.Topic, 
 
 // DeleteTopic deletes one topic, and says until when it can be restored.
 func (a *Topics) DeleteTopic(ctx context.Context, r *streamhousev1.DeleteTopicRequest) (*streamhousev1.DeleteTopicResponse, error) {
-	deleted := a.DeleteTopics(ctx, []locate.TopicRef{{Name: new(r.GetName())}})[0]
+	ref := locate.TopicRef{Name: new(r.GetName())}
+	if len(r.GetUuid()) > 0 {
+		id, err := uuid.FromBytes(r.GetUuid())
+		switch {
+		case err != nil:
+			return nil, reason.Invalid("uuid", "got %d bytes; expected 16", len(r.GetUuid()))
+		case r.GetName() == "":
+			ref = locate.TopicRef{ID: id}
+		default:
+			ctx = precondition.With(ctx, precondition.Topic, r.GetName(), id.String())
+		}
+	}
+	deleted := a.DeleteTopics(ctx, []locate.TopicRef{ref})[0]
 	if deleted.Err != nil {
 		return nil, deleted.Err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth/handover"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -48,6 +49,10 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 		return fsm.LevelTooLow("a change of users, ACLs or quotas", fsm.FeatureLevelAccess, level)
 	}
 	c := &metav1.ChangeAccess{}
+	cmd := fsm.NewCommand(c)
+	if err := m.a.cfg.Metadata.View().Guard(cmd, precondition.All(ctx)); err != nil {
+		return err
+	}
 	if err := plan(s, c); err != nil {
 		return err
 	}
@@ -60,7 +65,7 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 	if err := m.a.audit.checkWritable(ctx); err != nil {
 		return err
 	}
-	_, err = m.a.cfg.Metadata.Propose(ctx, fsm.NewCommand(c))
+	_, err = m.a.cfg.Metadata.Propose(ctx, cmd)
 	m.a.auditAccessChange(ctx, s, err, c)
 	return err
 }

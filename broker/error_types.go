@@ -48,7 +48,7 @@ func errorTypes(why reason.Reason) (producer, consumer string) {
 		reason.SchemaChangeNotPermitted, reason.InvalidTransactionState, reason.TopicMirrored, reason.WrongGroupType, reason.QueueFull,
 		reason.TopicExists, reason.UserExists, reason.MirrorExists, reason.QueueExists, reason.NodeIDInUse, reason.NoAdministrator,
 		reason.CannotPlaceReplicas, reason.CannotMove, reason.WrongNodeState, reason.WrongMirrorState, reason.TopicProtected,
-		reason.ConfirmationRequired:
+		reason.ConfirmationRequired, reason.PreconditionFailed:
 		return typeInvalid, typeInvalid
 	case reason.Unauthenticated, reason.PermissionDenied:
 		return typeDenied, typeDenied

@@ -8,6 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
@@ -176,6 +177,9 @@ func (b *Broker) commitTarget(ctx context.Context, c *OffsetCommit, topic string
 			return nil, reason.Invalid("offsets.metadata", "got %d bytes; the limit is %d", n, group.MaxCommitMetadata)
 		}
 		ref, err := b.locator.PartitionWithID(ctx, topic, p.Partition, p.Offset.PartitionID)
+		if err == nil {
+			err = locate.CheckTopic(ctx, ref.Topic)
+		}
 		return ref.Partition, err
 	}
 	view := b.meta.View()
@@ -188,6 +192,20 @@ func (b *Broker) commitTarget(ctx context.Context, c *OffsetCommit, topic string
 	}
 	partition, _ := view.Partition(id)
 	return partition, nil
+}
+
+// GuardGroup returns the group.Command.Revision that enforces the request's precondition for a group. While a replica
+// could ignore that field, GuardGroup checks the precondition itself.
+func (b *Broker) GuardGroup(ctx context.Context, name string) (revision string, err error) {
+	p := precondition.For(ctx, precondition.Group, name)
+	if p.ID == "" || b.meta.View().FeatureLevel() >= fsm.FeatureLevelSafeDefaults {
+		return p.ID, nil
+	}
+	offsets, err := b.FetchCommitted(ctx, name, nil)
+	if err != nil {
+		return "", err
+	}
+	return "", p.Check(group.Revision(offsets))
 }
 
 // forwardCommit stores offsets on the group's coordinator, which may be another node.
@@ -203,9 +221,13 @@ func (b *Broker) forwardCommit(ctx context.Context, c *OffsetCommit, offsets []g
 			return t.CommitOffsets(ctx, c.Group, c.Member, offsets)
 		})
 	}
+	revision, err := b.GuardGroup(ctx, c.Group)
+	if err != nil {
+		return err
+	}
 	var previous []group.Offset
 	err = b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
-		previous, err = t.CommitExternal(ctx, c.Group, offsets, c.Reset)
+		previous, err = t.CommitExternal(ctx, c.Group, group.ExternalCommit{Offsets: offsets, Reset: c.Reset, Revision: revision})
 		return err
 	})
 	return b.auditCommit(ctx, err, c, previous)

@@ -225,6 +225,9 @@ func (b *Broker) planRecords(ctx context.Context, planned *plannedWrite, w *Writ
 		if err != nil {
 			return err
 		}
+		if err := locate.CheckTopic(ctx, ref.Topic); err != nil {
+			return err
+		}
 		return b.buildBatch(ctx, planned, ref, config, records)
 	}
 	if w.Partition != AnyPartition {

@@ -131,6 +131,14 @@ func (a *Admin) DeleteTopicWithExpiry(ctx context.Context, name string) (TopicDe
 	return topicDeletionFrom(res.GetUuid(), res.GetExpiresMs()), err
 }
 
+// DeleteTopicByID is like [Admin.DeleteTopicWithExpiry] for the topic with a [Topic.ID], so it spares another topic that
+// has taken the name. It returns [ErrTopicNotFound] if the topic has been deleted. A node that runs an older version
+// rejects the request, and deletes nothing.
+func (a *Admin) DeleteTopicByID(ctx context.Context, id uuid.UUID) (TopicDeletion, error) {
+	res, err := request(ctx, a.c, nonIdempotent, api.DeleteTopic, &streamhousev1.DeleteTopicRequest{Uuid: id[:]})
+	return topicDeletionFrom(res.GetUuid(), res.GetExpiresMs()), err
+}
+
 // DeleteTopicPermanently deletes a live topic without an undelete window, or ends the window of a deleted one. It
 // returns the ID of that topic, or [ErrTopicNotFound] or [ErrTopicProtected]. It requires the permission to alter the
 // cluster.

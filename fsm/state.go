@@ -69,5 +69,8 @@ func (m *mutation) apply(cmd *metav1.Command) *Rejection {
 	if r := kind.checkLevel(m.featureLevel); r != nil && !kind.appliesBelowLevel {
 		return r
 	}
+	if r := m.checkGuard(cmd); r != nil {
+		return r
+	}
 	return kind.apply(m, cmd.ProtoReflect().Get(kind.field).Message().Interface())
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
@@ -56,7 +57,11 @@ func (c *Controller) selectLatest(ctx context.Context, name string, patterns []s
 	if err := c.meta.Barrier(ctx); err != nil {
 		return selection{}, err
 	}
-	return selectTopics(c.meta.View(), name, patterns)
+	view := c.meta.View()
+	if err := view.CheckPreconditions(precondition.All(ctx)); err != nil { // The commands name the mirror by its id.
+		return selection{}, err
+	}
+	return selectTopics(view, name, patterns)
 }
 
 // unusedPatterns returns the patterns that match none of the names.

@@ -95,6 +95,7 @@ var reasonCodes = map[reason.Reason]codes.Code{
 	reason.AlreadySettled:           codes.FailedPrecondition,
 	reason.LockLost:                 codes.FailedPrecondition,
 	reason.TopicProtected:           codes.FailedPrecondition,
+	reason.PreconditionFailed:       codes.FailedPrecondition,
 	reason.ConfirmationRequired:     codes.FailedPrecondition,
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -90,6 +91,14 @@ func (l *Locator) RefreshPartition(ctx context.Context, ref PartitionRef) (Parti
 		return PartitionRef{}, err
 	}
 	return l.Partition(ctx, ref.Topic.Name, ref.Partition.Number)
+}
+
+// CheckTopic returns an error if the request means another topic by the name of t.
+func CheckTopic(ctx context.Context, t *fsm.Topic) error {
+	if p := precondition.For(ctx, precondition.Topic, t.Name); p.ID != "" {
+		return p.Check(t.ID())
+	}
+	return nil
 }
 
 // TopicNotFound returns the error for a missing topic. It truncates a name that is too long to exist, because a Kafka

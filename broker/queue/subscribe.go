@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/clustertime"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 )
@@ -44,7 +45,13 @@ func (s *Service) Change(ctx context.Context, view *fsm.View, c *metav1.ChangeSh
 		}
 	}
 	c.Id, c.ConfigChecksum = rand.Uint64()|1, fsm.ConfigChecksum(view.GroupConfig(c.GetGroup()))
-	_, err := s.cfg.Commands.Propose(ctx, fsm.NewCommand(c))
+	cmd := fsm.NewCommand(c)
+	if p := precondition.For(ctx, precondition.Queue, c.GetGroup()); p.ID != "" {
+		if err := view.Guard(cmd, []precondition.Precondition{p}); err != nil {
+			return err
+		}
+	}
+	_, err := s.cfg.Commands.Propose(ctx, cmd)
 	return err
 }
 

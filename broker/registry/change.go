@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -60,6 +61,11 @@ func (r *Registry) tryChange(ctx context.Context, subject Subject, plan planner)
 	c, err := plan(state)
 	if c == nil || err != nil {
 		return nil, err
+	}
+	if p := precondition.For(ctx, precondition.Subject, subject.String()); p.ID != "" { // CheckedRevision makes this atomic.
+		if err := p.Check(state.SubjectRevision(subject)); err != nil {
+			return nil, err
+		}
 	}
 	c.Context, c.Subject, c.CheckedRevision, c.TimeMs = subject.Context, subject.Name, state.Revision(), time.Now().UnixMilli()
 	// A dry run finds the cause of a rejection, and keeps commands that change nothing out of the log.

@@ -19,8 +19,8 @@ func (t Target) CommitOffsets(ctx context.Context, group string, committer group
 }
 
 // CommitExternal is like CommitOffsets for a client that is not a member; see group.Coordinator.CommitExternal.
-func (t Target) CommitExternal(ctx context.Context, name string, offsets []group.Offset, reset bool) (previous []group.Offset, err error) {
-	req := &nodev1.CommitOffsetsRequest{Shard: t.Shard, Group: name, Offsets: offsetsToProto(offsets), IsReset: reset}
+func (t Target) CommitExternal(ctx context.Context, name string, c group.ExternalCommit) (previous []group.Offset, err error) {
+	req := &nodev1.CommitOffsetsRequest{Shard: t.Shard, Group: name, Offsets: offsetsToProto(c.Offsets), IsReset: c.Reset, Revision: c.Revision}
 	res, err := send(ctx, t, req, nodev1.NodeServiceClient.CommitOffsets, (*service).CommitOffsets)
 	return offsetsFromProto(res.GetPrevious()), err
 }
@@ -36,7 +36,7 @@ func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRe
 	}
 	committer := group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()}
 	if committer.IsExternal() {
-		commit := group.ExternalCommit{Offsets: offsetsFromProto(req.GetOffsets()), Reset: req.GetIsReset()}
+		commit := group.ExternalCommit{Offsets: offsetsFromProto(req.GetOffsets()), Reset: req.GetIsReset(), Revision: req.GetRevision()}
 		previous, err := local.GroupCoordinator().CommitExternal(ctx, req.GetGroup(), commit)
 		return &nodev1.CommitOffsetsResponse{Previous: offsetsToProto(previous)}, err
 	}

@@ -176,9 +176,18 @@ func (n *Node) DeleteTopic(_ context.Context, r *streamhousev1.DeleteTopicReques
 		return nil, err
 	}
 	defer n.c.mu.Unlock()
-	t, err := n.c.topicLocked(r.GetName())
+	name := r.GetName()
+	for other, t := range n.c.topics {
+		if name == "" && slices.Equal(r.GetUuid(), t.info.GetUuid()) {
+			name = other
+		}
+	}
+	t, err := n.c.topicLocked(name)
 	if err != nil {
 		return nil, err
+	}
+	if len(r.GetUuid()) > 0 && !slices.Equal(r.GetUuid(), t.info.GetUuid()) {
+		return nil, Error(codes.FailedPrecondition, streamhousev1.ErrorReason_ERROR_REASON_PRECONDITION_FAILED, "the topic has another UUID", nil)
 	}
 	if err := t.checkUnprotected(); err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package access
 import (
 	"crypto/sha256"
 	"crypto/sha512"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -42,6 +43,9 @@ type User struct {
 	Scram  []*metav1.ScramKeys
 	Tokens []*metav1.Token
 }
+
+// ID tells the user from an earlier one of the same name. Apply compares it, so its form must never change.
+func (u *User) ID() string { return fmt.Sprintf("%x-%x", u.CreatedMs, u.creationID) }
 
 // ScramKeys returns the user's keys for a mechanism, or nil if there are none.
 func (u *User) ScramKeys(mechanism string) *metav1.ScramKeys {

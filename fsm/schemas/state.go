@@ -1,6 +1,8 @@
 package schemas
 
 import (
+	"fmt"
+	"hash/fnv"
 	"iter"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -222,6 +224,15 @@ func (s *State) CountVersions(subject Subject) (live, all int) {
 		return 0, 0
 	}
 	return state.live, state.versions.Len()
+}
+
+// SubjectRevision differs after a version of the subject has been added, deleted or replaced.
+func (s *State) SubjectRevision(subject Subject) string {
+	h := fnv.New64a()
+	for v := range s.NewestFirst(subject, true) {
+		_, _ = fmt.Fprintf(h, "%d:%d:%d:%t ", v.Number, v.ID, v.TimeMs, v.Deleted) // A hash never fails.
+	}
+	return fmt.Sprintf("%016x", h.Sum64())
 }
 
 // Version returns a version by its number, even if it is deleted.

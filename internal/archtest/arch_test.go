@@ -34,6 +34,7 @@ var areas = []area{
 	{"internal/lru", 0},
 	{"internal/pause", 0},
 	{"internal/abandon", 1},
+	{"internal/precondition", 1},
 	{"internal/persistent", 0},
 	{"internal/units", 0},
 	{"internal/spelling", 0},

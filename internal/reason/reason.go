@@ -87,6 +87,7 @@ const (
 	TopicProtected           Reason = 73
 	NothingToUndo            Reason = 74
 	ConfirmationRequired     Reason = 75
+	PreconditionFailed       Reason = 76
 )
 
 var names = map[Reason]string{
@@ -166,6 +167,7 @@ var names = map[Reason]string{
 	TopicProtected:           "TOPIC_PROTECTED",
 	NothingToUndo:            "NOTHING_TO_UNDO",
 	ConfirmationRequired:     "CONFIRMATION_REQUIRED",
+	PreconditionFailed:       "PRECONDITION_FAILED",
 }
 
 // String returns the name that clients see, such as "TOPIC_NOT_FOUND".

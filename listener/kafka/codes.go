@@ -138,7 +138,7 @@ func codeOf(err error) int16 {
 		return codeTransactionalIDNotFound
 	case reason.GroupMirrored:
 		return codeCoordinatorLoading
-	case reason.TopicMirrored, reason.TopicProtected, reason.ConfirmationRequired:
+	case reason.TopicMirrored, reason.TopicProtected, reason.ConfirmationRequired, reason.PreconditionFailed:
 		return codePolicyViolation
 	case reason.TooManyTransactions, reason.TopicPromoting: // all producers retry this code, and keep their metadata
 		return codeNotEnoughReplicas

@@ -41,6 +41,9 @@ type Command struct {
 	Conversion *Conversion
 	// Tenure may be set together with Classic. The generation is then rejected if the group has another tenure.
 	Tenure *classic.Tenure
+	// Revision may be set together with Delete or Native, from fsm.FeatureLevelSafeDefaults on. The command is then rejected
+	// if the group's offsets have another Revision.
+	Revision string
 }
 
 // Leave is the command that removes a member from its group; see Group.Leave.
@@ -58,6 +61,7 @@ type Delete struct{ UnchangedSinceMs int64 }
 // Encode returns the command in the format used in the log and between nodes.
 func (c *Command) Encode() ([]byte, error) {
 	out := &metav1.GroupCommand{Group: c.Group, KafkaRules: c.KafkaExpiry, DiscardPending: c.DiscardPending, Save: c.Save.proto()}
+	out.Revision = c.Revision
 	switch {
 	case c.Heartbeat != nil:
 		h := c.Heartbeat
@@ -104,7 +108,7 @@ func DecodeCommand(data []byte) (Command, error) {
 		return Command{}, reason.Invalid("command", "failed to decode: %s", err)
 	}
 	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules(), DiscardPending: in.GetDiscardPending()}
-	c.Save = saveFromProto(in.GetSave())
+	c.Save, c.Revision = saveFromProto(in.GetSave()), in.GetRevision()
 	switch cmd := in.GetCommand().(type) {
 	case *metav1.GroupCommand_Heartbeat:
 		h := cmd.Heartbeat
@@ -154,7 +158,7 @@ func DecodeCommand(data []byte) (Command, error) {
 		return Command{}, reason.Invalid("group", "must be set")
 	}
 	if c.Commit != nil {
-		c.Commit.save = c.Save
+		c.Commit.save, c.Commit.revision = c.Save, c.Revision
 	}
 	return c, nil
 }

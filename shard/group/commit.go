@@ -50,6 +50,8 @@ type Commit struct {
 
 	// save is set for a reset. The log has it as Command.Save.
 	save *Save
+	// revision is Command.Revision.
+	revision string
 }
 
 // Kind is the type of a log entry that changes groups (see docs/internals/format/shard-entry.md).

@@ -328,8 +328,8 @@ func (c *Coordinator) commit(ctx context.Context, commit Commit) error {
 	if err := commit.Check(); err != nil {
 		return err
 	}
-	if commit.save != nil {
-		_, err := c.propose(ctx, Command{Group: commit.Group, Commit: &commit, Native: true, Save: commit.save})
+	if commit.save != nil || commit.revision != "" {
+		_, err := c.propose(ctx, Command{Group: commit.Group, Commit: &commit, Native: true, Save: commit.save, Revision: commit.revision})
 		return err
 	}
 	kind, body := commit.Encode()

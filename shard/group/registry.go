@@ -143,6 +143,9 @@ func (r *Registry) HadMembers(name string) bool {
 // Apply applies a command with the given timestamp. An error means that the command was rejected and nothing has
 // changed. A command with Commit or Copy set must be passed to the method of that name instead.
 func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
+	if err := r.checkRevision(c.Group, c.Revision); err != nil && r.Has(c.Group) { // The retry of a deletion finds no group.
+		return Result{}, err
+	}
 	switch {
 	case c.Conversion != nil:
 		return r.convertToConsumer(timeMs, c.Group, c.Conversion, *c.Heartbeat)
@@ -325,6 +328,9 @@ func (r *Registry) Commit(timeMs int64, c *Commit, dropped func(partitionID uint
 		existing = g.offsets
 	}
 	if duplicate, err := g.checkCommit(c); duplicate || err != nil {
+		return err
+	}
+	if err := r.checkRevision(c.Group, c.revision); err != nil {
 		return err
 	}
 	added := 0

@@ -24,6 +24,8 @@ type ExternalCommit struct {
 	Offsets []Offset
 	// Reset is set if the client is known to be a tool rather than a consumer.
 	Reset bool
+	// Revision is Command.Revision. Kafka clients cannot set it.
+	Revision string
 	// Kafka is set for a Kafka client. Its offsets must meet the requirements of CommitKafka.
 	Kafka *classic.MemberRef
 }
@@ -67,7 +69,7 @@ func (c *Coordinator) CommitExternal(ctx context.Context, name string, e Externa
 		save = c.newSave()
 	}
 	if e.Kafka == nil {
-		return previous, c.commitNative(ctx, Commit{Group: name, Offsets: e.Offsets, save: save})
+		return previous, c.commitNative(ctx, Commit{Group: name, Offsets: e.Offsets, save: save, revision: e.Revision})
 	}
 	err = c.commitKafka(ctx, name, *e.Kafka, e.Offsets, save)
 	if err == nil && fromAdmin && (continued || previous != nil) {

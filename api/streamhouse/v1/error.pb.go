@@ -184,6 +184,8 @@ const (
 	ErrorReason_ERROR_REASON_NOTHING_TO_UNDO ErrorReason = 74
 	// FAILED_PRECONDITION: the change of a topic can delete records, and the request does not confirm that.
 	ErrorReason_ERROR_REASON_CONFIRMATION_REQUIRED ErrorReason = 75
+	// FAILED_PRECONDITION: the request names an id or a revision, and the object with that name now has another one.
+	ErrorReason_ERROR_REASON_PRECONDITION_FAILED ErrorReason = 76
 )
 
 // Enum value maps for ErrorReason.
@@ -265,6 +267,7 @@ var (
 		73: "ERROR_REASON_TOPIC_PROTECTED",
 		74: "ERROR_REASON_NOTHING_TO_UNDO",
 		75: "ERROR_REASON_CONFIRMATION_REQUIRED",
+		76: "ERROR_REASON_PRECONDITION_FAILED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                 0,
@@ -343,6 +346,7 @@ var (
 		"ERROR_REASON_TOPIC_PROTECTED":             73,
 		"ERROR_REASON_NOTHING_TO_UNDO":             74,
 		"ERROR_REASON_CONFIRMATION_REQUIRED":       75,
+		"ERROR_REASON_PRECONDITION_FAILED":         76,
 	}
 )
 
@@ -457,7 +461,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xc4\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xea\x14\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -535,7 +539,8 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\x16ERROR_REASON_LOCK_LOST\x10H\x12 \n" +
 	"\x1cERROR_REASON_TOPIC_PROTECTED\x10I\x12 \n" +
 	"\x1cERROR_REASON_NOTHING_TO_UNDO\x10J\x12&\n" +
-	"\"ERROR_REASON_CONFIRMATION_REQUIRED\x10KBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\"ERROR_REASON_CONFIRMATION_REQUIRED\x10K\x12$\n" +
+	" ERROR_REASON_PRECONDITION_FAILED\x10LBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

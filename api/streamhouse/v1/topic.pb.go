@@ -1035,8 +1035,12 @@ func (x *AlterTopicResponse) GetCompactionEnabled() bool {
 
 // DeleteTopicRequest names the topic to delete.
 type DeleteTopicRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It may be empty if uuid is set.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The 16-byte UUID of the topic. If the name belongs to another topic, the request fails with PRECONDITION_FAILED. Older
+	// nodes ignore this field, but reject an empty name, so a caller that may reach one sends only the UUID.
+	Uuid          []byte `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1076,6 +1080,13 @@ func (x *DeleteTopicRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeleteTopicRequest) GetUuid() []byte {
+	if x != nil {
+		return x.Uuid
+	}
+	return nil
 }
 
 // DeleteTopicResponse says whether the deletion can be undone.
@@ -1363,9 +1374,10 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +
 	"\x12AlterTopicResponse\x12+\n" +
 	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\x12-\n" +
-	"\x12compaction_enabled\x18\x02 \x01(\bR\x11compactionEnabled\"(\n" +
+	"\x12compaction_enabled\x18\x02 \x01(\bR\x11compactionEnabled\"<\n" +
 	"\x12DeleteTopicRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"H\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04uuid\x18\x02 \x01(\fR\x04uuid\"H\n" +
 	"\x13DeleteTopicResponse\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x1d\n" +
 	"\n" +

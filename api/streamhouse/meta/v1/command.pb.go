@@ -140,7 +140,9 @@ type Command struct {
 	//	*Command_DiscardReference
 	//	*Command_UndeleteTopic
 	//	*Command_ExpireRecords
-	Command       isCommand_Command `protobuf_oneof:"command"`
+	Command isCommand_Command `protobuf_oneof:"command"`
+	// The command is rejected if one of these names belongs to another object. They require feature level 20.
+	Preconditions []*Precondition `protobuf:"bytes,1000,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,6 +607,13 @@ func (x *Command) GetExpireRecords() *ExpireRecords {
 	return nil
 }
 
+func (x *Command) GetPreconditions() []*Precondition {
+	if x != nil {
+		return x.Preconditions
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -891,6 +900,68 @@ func (*Command_UndeleteTopic) isCommand_Command() {}
 
 func (*Command_ExpireRecords) isCommand_Command() {}
 
+// Precondition says which object a request means by a name; see package internal/precondition.
+type Precondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The id or the revision of the object.
+	Id            string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Precondition) Reset() {
+	*x = Precondition{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Precondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Precondition) ProtoMessage() {}
+
+func (x *Precondition) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
+func (*Precondition) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Precondition) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Precondition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Precondition) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
 type Batch struct {
@@ -902,7 +973,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[1]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +985,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[1]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +998,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{1}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Batch) GetCommands() []*Command {
@@ -957,7 +1028,7 @@ type InitCluster struct {
 
 func (x *InitCluster) Reset() {
 	*x = InitCluster{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1040,7 @@ func (x *InitCluster) String() string {
 func (*InitCluster) ProtoMessage() {}
 
 func (x *InitCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1053,7 @@ func (x *InitCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitCluster.ProtoReflect.Descriptor instead.
 func (*InitCluster) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{2}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *InitCluster) GetClusterId() string {
@@ -1057,7 +1128,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1140,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1153,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RegisterNode) GetNodeId() string {
@@ -1177,7 +1248,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1260,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1273,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetNodeState) GetNodeId() string {
@@ -1244,7 +1315,7 @@ type CordonNode struct {
 
 func (x *CordonNode) Reset() {
 	*x = CordonNode{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1256,7 +1327,7 @@ func (x *CordonNode) String() string {
 func (*CordonNode) ProtoMessage() {}
 
 func (x *CordonNode) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1269,7 +1340,7 @@ func (x *CordonNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonNode.ProtoReflect.Descriptor instead.
 func (*CordonNode) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CordonNode) GetNodeId() string {
@@ -1297,7 +1368,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1380,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1393,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RemoveNode) GetNodeId() string {
@@ -1351,7 +1422,7 @@ type CreateShard struct {
 
 func (x *CreateShard) Reset() {
 	*x = CreateShard{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1434,7 @@ func (x *CreateShard) String() string {
 func (*CreateShard) ProtoMessage() {}
 
 func (x *CreateShard) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1447,7 @@ func (x *CreateShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateShard.ProtoReflect.Descriptor instead.
 func (*CreateShard) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateShard) GetShard() uint32 {
@@ -1406,7 +1477,7 @@ type SetShardReplicas struct {
 
 func (x *SetShardReplicas) Reset() {
 	*x = SetShardReplicas{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1489,7 @@ func (x *SetShardReplicas) String() string {
 func (*SetShardReplicas) ProtoMessage() {}
 
 func (x *SetShardReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1502,7 @@ func (x *SetShardReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetShardReplicas.ProtoReflect.Descriptor instead.
 func (*SetShardReplicas) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetShardReplicas) GetShard() uint32 {
@@ -1468,7 +1539,7 @@ type NoteReplica struct {
 
 func (x *NoteReplica) Reset() {
 	*x = NoteReplica{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1551,7 @@ func (x *NoteReplica) String() string {
 func (*NoteReplica) ProtoMessage() {}
 
 func (x *NoteReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1564,7 @@ func (x *NoteReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteReplica.ProtoReflect.Descriptor instead.
 func (*NoteReplica) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NoteReplica) GetShard() uint32 {
@@ -1531,7 +1602,7 @@ type CreateTopic struct {
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1614,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1627,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -1615,7 +1686,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1698,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1711,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -1710,7 +1781,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1793,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1806,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteTopic) GetName() string {
@@ -1799,7 +1870,7 @@ type UndeleteTopic struct {
 
 func (x *UndeleteTopic) Reset() {
 	*x = UndeleteTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1882,7 @@ func (x *UndeleteTopic) String() string {
 func (*UndeleteTopic) ProtoMessage() {}
 
 func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1895,7 @@ func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopic.ProtoReflect.Descriptor instead.
 func (*UndeleteTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UndeleteTopic) GetUuid() []byte {
@@ -1882,7 +1953,7 @@ type PurgeTopic struct {
 
 func (x *PurgeTopic) Reset() {
 	*x = PurgeTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1894,7 +1965,7 @@ func (x *PurgeTopic) String() string {
 func (*PurgeTopic) ProtoMessage() {}
 
 func (x *PurgeTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1907,7 +1978,7 @@ func (x *PurgeTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeTopic.ProtoReflect.Descriptor instead.
 func (*PurgeTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PurgeTopic) GetUuid() []byte {
@@ -1948,7 +2019,7 @@ type CommitSegments struct {
 
 func (x *CommitSegments) Reset() {
 	*x = CommitSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2031,7 @@ func (x *CommitSegments) String() string {
 func (*CommitSegments) ProtoMessage() {}
 
 func (x *CommitSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2044,7 @@ func (x *CommitSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitSegments.ProtoReflect.Descriptor instead.
 func (*CommitSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CommitSegments) GetObject() string {
@@ -2038,7 +2109,7 @@ type ReplaceSegments struct {
 
 func (x *ReplaceSegments) Reset() {
 	*x = ReplaceSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2050,7 +2121,7 @@ func (x *ReplaceSegments) String() string {
 func (*ReplaceSegments) ProtoMessage() {}
 
 func (x *ReplaceSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2063,7 +2134,7 @@ func (x *ReplaceSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceSegments.ProtoReflect.Descriptor instead.
 func (*ReplaceSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReplaceSegments) GetObject() string {
@@ -2135,7 +2206,7 @@ type MergeSegments struct {
 
 func (x *MergeSegments) Reset() {
 	*x = MergeSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2147,7 +2218,7 @@ func (x *MergeSegments) String() string {
 func (*MergeSegments) ProtoMessage() {}
 
 func (x *MergeSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2160,7 +2231,7 @@ func (x *MergeSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeSegments.ProtoReflect.Descriptor instead.
 func (*MergeSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MergeSegments) GetObject() string {
@@ -2242,7 +2313,7 @@ type ExpireRecords struct {
 
 func (x *ExpireRecords) Reset() {
 	*x = ExpireRecords{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2325,7 @@ func (x *ExpireRecords) String() string {
 func (*ExpireRecords) ProtoMessage() {}
 
 func (x *ExpireRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2338,7 @@ func (x *ExpireRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireRecords.ProtoReflect.Descriptor instead.
 func (*ExpireRecords) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExpireRecords) GetPartitionId() uint64 {
@@ -2315,7 +2386,7 @@ type NoteCompaction struct {
 
 func (x *NoteCompaction) Reset() {
 	*x = NoteCompaction{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2327,7 +2398,7 @@ func (x *NoteCompaction) String() string {
 func (*NoteCompaction) ProtoMessage() {}
 
 func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2340,7 +2411,7 @@ func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteCompaction.ProtoReflect.Descriptor instead.
 func (*NoteCompaction) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NoteCompaction) GetPartitionId() uint64 {
@@ -2390,7 +2461,7 @@ type ExpireTombstones struct {
 
 func (x *ExpireTombstones) Reset() {
 	*x = ExpireTombstones{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2473,7 @@ func (x *ExpireTombstones) String() string {
 func (*ExpireTombstones) ProtoMessage() {}
 
 func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2486,7 @@ func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireTombstones.ProtoReflect.Descriptor instead.
 func (*ExpireTombstones) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ExpireTombstones) GetPartitionId() uint64 {
@@ -2452,7 +2523,7 @@ type TrimPartition struct {
 
 func (x *TrimPartition) Reset() {
 	*x = TrimPartition{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2535,7 @@ func (x *TrimPartition) String() string {
 func (*TrimPartition) ProtoMessage() {}
 
 func (x *TrimPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2548,7 @@ func (x *TrimPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimPartition.ProtoReflect.Descriptor instead.
 func (*TrimPartition) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TrimPartition) GetPartitionId() uint64 {
@@ -2538,7 +2609,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2550,7 +2621,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2563,7 +2634,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DropObjects) GetObjects() []string {
@@ -2597,7 +2668,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2680,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2693,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ForgetObjects) GetObjects() []string {
@@ -2642,7 +2713,7 @@ type BeginBackup struct {
 
 func (x *BeginBackup) Reset() {
 	*x = BeginBackup{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2654,7 +2725,7 @@ func (x *BeginBackup) String() string {
 func (*BeginBackup) ProtoMessage() {}
 
 func (x *BeginBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2667,7 +2738,7 @@ func (x *BeginBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBackup.ProtoReflect.Descriptor instead.
 func (*BeginBackup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 // AllocateProducerIDs reserves a block of producer IDs.
@@ -2680,7 +2751,7 @@ type AllocateProducerIDs struct {
 
 func (x *AllocateProducerIDs) Reset() {
 	*x = AllocateProducerIDs{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +2763,7 @@ func (x *AllocateProducerIDs) String() string {
 func (*AllocateProducerIDs) ProtoMessage() {}
 
 func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +2776,7 @@ func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIDs.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIDs) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AllocateProducerIDs) GetCount() uint32 {
@@ -2732,7 +2803,7 @@ type AlterGroupConfig struct {
 
 func (x *AlterGroupConfig) Reset() {
 	*x = AlterGroupConfig{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2815,7 @@ func (x *AlterGroupConfig) String() string {
 func (*AlterGroupConfig) ProtoMessage() {}
 
 func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2828,7 @@ func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterGroupConfig.ProtoReflect.Descriptor instead.
 func (*AlterGroupConfig) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AlterGroupConfig) GetGroup() string {
@@ -2807,7 +2878,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2819,7 +2890,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2832,7 +2903,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2875,7 +2946,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +2958,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[28]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +2971,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Result) GetRejection() *Rejection {
@@ -2980,7 +3051,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[29]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3063,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[29]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3076,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Rejection) GetReason() int32 {
@@ -3033,7 +3104,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xf7\x1b\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a!streamhouse/meta/v1/history.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xc1\x1c\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -3091,8 +3162,13 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x0funseal_segments\x18/ \x01(\v2#.streamhouse.meta.v1.UnsealSegmentsH\x00R\x0eunsealSegments\x12T\n" +
 	"\x11discard_reference\x180 \x01(\v2%.streamhouse.meta.v1.DiscardReferenceH\x00R\x10discardReference\x12K\n" +
 	"\x0eundelete_topic\x181 \x01(\v2\".streamhouse.meta.v1.UndeleteTopicH\x00R\rundeleteTopic\x12K\n" +
-	"\x0eexpire_records\x182 \x01(\v2\".streamhouse.meta.v1.ExpireRecordsH\x00R\rexpireRecordsB\t\n" +
-	"\acommand\"A\n" +
+	"\x0eexpire_records\x182 \x01(\v2\".streamhouse.meta.v1.ExpireRecordsH\x00R\rexpireRecords\x12H\n" +
+	"\rpreconditions\x18\xe8\a \x03(\v2!.streamhouse.meta.v1.PreconditionR\rpreconditionsB\t\n" +
+	"\acommand\"F\n" +
+	"\fPrecondition\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
 	"\vInitCluster\x12\x1d\n" +
@@ -3314,146 +3390,148 @@ func file_streamhouse_meta_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(SegmentOutcome)(0),         // 0: streamhouse.meta.v1.SegmentOutcome
 	(*Command)(nil),             // 1: streamhouse.meta.v1.Command
-	(*Batch)(nil),               // 2: streamhouse.meta.v1.Batch
-	(*InitCluster)(nil),         // 3: streamhouse.meta.v1.InitCluster
-	(*RegisterNode)(nil),        // 4: streamhouse.meta.v1.RegisterNode
-	(*SetNodeState)(nil),        // 5: streamhouse.meta.v1.SetNodeState
-	(*CordonNode)(nil),          // 6: streamhouse.meta.v1.CordonNode
-	(*RemoveNode)(nil),          // 7: streamhouse.meta.v1.RemoveNode
-	(*CreateShard)(nil),         // 8: streamhouse.meta.v1.CreateShard
-	(*SetShardReplicas)(nil),    // 9: streamhouse.meta.v1.SetShardReplicas
-	(*NoteReplica)(nil),         // 10: streamhouse.meta.v1.NoteReplica
-	(*CreateTopic)(nil),         // 11: streamhouse.meta.v1.CreateTopic
-	(*AlterTopic)(nil),          // 12: streamhouse.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),         // 13: streamhouse.meta.v1.DeleteTopic
-	(*UndeleteTopic)(nil),       // 14: streamhouse.meta.v1.UndeleteTopic
-	(*PurgeTopic)(nil),          // 15: streamhouse.meta.v1.PurgeTopic
-	(*CommitSegments)(nil),      // 16: streamhouse.meta.v1.CommitSegments
-	(*ReplaceSegments)(nil),     // 17: streamhouse.meta.v1.ReplaceSegments
-	(*MergeSegments)(nil),       // 18: streamhouse.meta.v1.MergeSegments
-	(*ExpireRecords)(nil),       // 19: streamhouse.meta.v1.ExpireRecords
-	(*NoteCompaction)(nil),      // 20: streamhouse.meta.v1.NoteCompaction
-	(*ExpireTombstones)(nil),    // 21: streamhouse.meta.v1.ExpireTombstones
-	(*TrimPartition)(nil),       // 22: streamhouse.meta.v1.TrimPartition
-	(*DropObjects)(nil),         // 23: streamhouse.meta.v1.DropObjects
-	(*ForgetObjects)(nil),       // 24: streamhouse.meta.v1.ForgetObjects
-	(*BeginBackup)(nil),         // 25: streamhouse.meta.v1.BeginBackup
-	(*AllocateProducerIDs)(nil), // 26: streamhouse.meta.v1.AllocateProducerIDs
-	(*AlterGroupConfig)(nil),    // 27: streamhouse.meta.v1.AlterGroupConfig
-	(*SetFeatureLevel)(nil),     // 28: streamhouse.meta.v1.SetFeatureLevel
-	(*Result)(nil),              // 29: streamhouse.meta.v1.Result
-	(*Rejection)(nil),           // 30: streamhouse.meta.v1.Rejection
-	nil,                         // 31: streamhouse.meta.v1.RegisterNode.ListenersEntry
-	nil,                         // 32: streamhouse.meta.v1.CreateTopic.ConfigEntry
-	nil,                         // 33: streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	nil,                         // 34: streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
-	nil,                         // 35: streamhouse.meta.v1.UndeleteTopic.TermsEntry
-	nil,                         // 36: streamhouse.meta.v1.MergeSegments.ExpiredMsEntry
-	nil,                         // 37: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	(*ChangeAccess)(nil),        // 38: streamhouse.meta.v1.ChangeAccess
-	(*ChangeSchemas)(nil),       // 39: streamhouse.meta.v1.ChangeSchemas
-	(*SchemasSaved)(nil),        // 40: streamhouse.meta.v1.SchemasSaved
-	(*AddShard)(nil),            // 41: streamhouse.meta.v1.AddShard
-	(*SetShardState)(nil),       // 42: streamhouse.meta.v1.SetShardState
-	(*SetScaling)(nil),          // 43: streamhouse.meta.v1.SetScaling
-	(*StartMove)(nil),           // 44: streamhouse.meta.v1.StartMove
-	(*FinishMove)(nil),          // 45: streamhouse.meta.v1.FinishMove
-	(*CancelMove)(nil),          // 46: streamhouse.meta.v1.CancelMove
-	(*PinPartitions)(nil),       // 47: streamhouse.meta.v1.PinPartitions
-	(*ChangeMirror)(nil),        // 48: streamhouse.meta.v1.ChangeMirror
-	(*ChangeShareGroup)(nil),    // 49: streamhouse.meta.v1.ChangeShareGroup
-	(*SaveShareOffsets)(nil),    // 50: streamhouse.meta.v1.SaveShareOffsets
-	(*CopyShareOffsets)(nil),    // 51: streamhouse.meta.v1.CopyShareOffsets
-	(*OpenGeneration)(nil),      // 52: streamhouse.meta.v1.OpenGeneration
-	(*SweepGenerations)(nil),    // 53: streamhouse.meta.v1.SweepGenerations
-	(*NoteAudit)(nil),           // 54: streamhouse.meta.v1.NoteAudit
-	(*SealSegments)(nil),        // 55: streamhouse.meta.v1.SealSegments
-	(*UnsealSegments)(nil),      // 56: streamhouse.meta.v1.UnsealSegments
-	(*DiscardReference)(nil),    // 57: streamhouse.meta.v1.DiscardReference
-	(NodeState)(0),              // 58: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 59: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 60: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 61: streamhouse.meta.v1.SegmentEntry
+	(*Precondition)(nil),        // 2: streamhouse.meta.v1.Precondition
+	(*Batch)(nil),               // 3: streamhouse.meta.v1.Batch
+	(*InitCluster)(nil),         // 4: streamhouse.meta.v1.InitCluster
+	(*RegisterNode)(nil),        // 5: streamhouse.meta.v1.RegisterNode
+	(*SetNodeState)(nil),        // 6: streamhouse.meta.v1.SetNodeState
+	(*CordonNode)(nil),          // 7: streamhouse.meta.v1.CordonNode
+	(*RemoveNode)(nil),          // 8: streamhouse.meta.v1.RemoveNode
+	(*CreateShard)(nil),         // 9: streamhouse.meta.v1.CreateShard
+	(*SetShardReplicas)(nil),    // 10: streamhouse.meta.v1.SetShardReplicas
+	(*NoteReplica)(nil),         // 11: streamhouse.meta.v1.NoteReplica
+	(*CreateTopic)(nil),         // 12: streamhouse.meta.v1.CreateTopic
+	(*AlterTopic)(nil),          // 13: streamhouse.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),         // 14: streamhouse.meta.v1.DeleteTopic
+	(*UndeleteTopic)(nil),       // 15: streamhouse.meta.v1.UndeleteTopic
+	(*PurgeTopic)(nil),          // 16: streamhouse.meta.v1.PurgeTopic
+	(*CommitSegments)(nil),      // 17: streamhouse.meta.v1.CommitSegments
+	(*ReplaceSegments)(nil),     // 18: streamhouse.meta.v1.ReplaceSegments
+	(*MergeSegments)(nil),       // 19: streamhouse.meta.v1.MergeSegments
+	(*ExpireRecords)(nil),       // 20: streamhouse.meta.v1.ExpireRecords
+	(*NoteCompaction)(nil),      // 21: streamhouse.meta.v1.NoteCompaction
+	(*ExpireTombstones)(nil),    // 22: streamhouse.meta.v1.ExpireTombstones
+	(*TrimPartition)(nil),       // 23: streamhouse.meta.v1.TrimPartition
+	(*DropObjects)(nil),         // 24: streamhouse.meta.v1.DropObjects
+	(*ForgetObjects)(nil),       // 25: streamhouse.meta.v1.ForgetObjects
+	(*BeginBackup)(nil),         // 26: streamhouse.meta.v1.BeginBackup
+	(*AllocateProducerIDs)(nil), // 27: streamhouse.meta.v1.AllocateProducerIDs
+	(*AlterGroupConfig)(nil),    // 28: streamhouse.meta.v1.AlterGroupConfig
+	(*SetFeatureLevel)(nil),     // 29: streamhouse.meta.v1.SetFeatureLevel
+	(*Result)(nil),              // 30: streamhouse.meta.v1.Result
+	(*Rejection)(nil),           // 31: streamhouse.meta.v1.Rejection
+	nil,                         // 32: streamhouse.meta.v1.RegisterNode.ListenersEntry
+	nil,                         // 33: streamhouse.meta.v1.CreateTopic.ConfigEntry
+	nil,                         // 34: streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	nil,                         // 35: streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
+	nil,                         // 36: streamhouse.meta.v1.UndeleteTopic.TermsEntry
+	nil,                         // 37: streamhouse.meta.v1.MergeSegments.ExpiredMsEntry
+	nil,                         // 38: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	(*ChangeAccess)(nil),        // 39: streamhouse.meta.v1.ChangeAccess
+	(*ChangeSchemas)(nil),       // 40: streamhouse.meta.v1.ChangeSchemas
+	(*SchemasSaved)(nil),        // 41: streamhouse.meta.v1.SchemasSaved
+	(*AddShard)(nil),            // 42: streamhouse.meta.v1.AddShard
+	(*SetShardState)(nil),       // 43: streamhouse.meta.v1.SetShardState
+	(*SetScaling)(nil),          // 44: streamhouse.meta.v1.SetScaling
+	(*StartMove)(nil),           // 45: streamhouse.meta.v1.StartMove
+	(*FinishMove)(nil),          // 46: streamhouse.meta.v1.FinishMove
+	(*CancelMove)(nil),          // 47: streamhouse.meta.v1.CancelMove
+	(*PinPartitions)(nil),       // 48: streamhouse.meta.v1.PinPartitions
+	(*ChangeMirror)(nil),        // 49: streamhouse.meta.v1.ChangeMirror
+	(*ChangeShareGroup)(nil),    // 50: streamhouse.meta.v1.ChangeShareGroup
+	(*SaveShareOffsets)(nil),    // 51: streamhouse.meta.v1.SaveShareOffsets
+	(*CopyShareOffsets)(nil),    // 52: streamhouse.meta.v1.CopyShareOffsets
+	(*OpenGeneration)(nil),      // 53: streamhouse.meta.v1.OpenGeneration
+	(*SweepGenerations)(nil),    // 54: streamhouse.meta.v1.SweepGenerations
+	(*NoteAudit)(nil),           // 55: streamhouse.meta.v1.NoteAudit
+	(*SealSegments)(nil),        // 56: streamhouse.meta.v1.SealSegments
+	(*UnsealSegments)(nil),      // 57: streamhouse.meta.v1.UnsealSegments
+	(*DiscardReference)(nil),    // 58: streamhouse.meta.v1.DiscardReference
+	(NodeState)(0),              // 59: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 60: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 61: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 62: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
-	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
-	4,  // 1: streamhouse.meta.v1.Command.register_node:type_name -> streamhouse.meta.v1.RegisterNode
-	5,  // 2: streamhouse.meta.v1.Command.set_node_state:type_name -> streamhouse.meta.v1.SetNodeState
-	7,  // 3: streamhouse.meta.v1.Command.remove_node:type_name -> streamhouse.meta.v1.RemoveNode
-	8,  // 4: streamhouse.meta.v1.Command.create_shard:type_name -> streamhouse.meta.v1.CreateShard
-	9,  // 5: streamhouse.meta.v1.Command.set_shard_replicas:type_name -> streamhouse.meta.v1.SetShardReplicas
-	10, // 6: streamhouse.meta.v1.Command.note_replica:type_name -> streamhouse.meta.v1.NoteReplica
-	11, // 7: streamhouse.meta.v1.Command.create_topic:type_name -> streamhouse.meta.v1.CreateTopic
-	12, // 8: streamhouse.meta.v1.Command.alter_topic:type_name -> streamhouse.meta.v1.AlterTopic
-	13, // 9: streamhouse.meta.v1.Command.delete_topic:type_name -> streamhouse.meta.v1.DeleteTopic
-	15, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
-	16, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
-	22, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
-	23, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
-	24, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
-	26, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
-	28, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
-	17, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
-	38, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
-	2,  // 19: streamhouse.meta.v1.Command.batch:type_name -> streamhouse.meta.v1.Batch
-	18, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
-	20, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
-	21, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
-	39, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
-	40, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
-	25, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
-	27, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
-	41, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
-	42, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
-	43, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
-	44, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
-	45, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
-	46, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
-	47, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
-	48, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
-	49, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
-	50, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
-	51, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
-	6,  // 38: streamhouse.meta.v1.Command.cordon_node:type_name -> streamhouse.meta.v1.CordonNode
-	52, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
-	53, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
-	54, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
-	55, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
-	56, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
-	57, // 44: streamhouse.meta.v1.Command.discard_reference:type_name -> streamhouse.meta.v1.DiscardReference
-	14, // 45: streamhouse.meta.v1.Command.undelete_topic:type_name -> streamhouse.meta.v1.UndeleteTopic
-	19, // 46: streamhouse.meta.v1.Command.expire_records:type_name -> streamhouse.meta.v1.ExpireRecords
-	1,  // 47: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	43, // 48: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	31, // 49: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	58, // 50: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	59, // 51: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	59, // 52: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	60, // 53: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	32, // 54: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	33, // 55: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	34, // 56: streamhouse.meta.v1.UndeleteTopic.set_config:type_name -> streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
-	35, // 57: streamhouse.meta.v1.UndeleteTopic.terms:type_name -> streamhouse.meta.v1.UndeleteTopic.TermsEntry
-	13, // 58: streamhouse.meta.v1.UndeleteTopic.replace:type_name -> streamhouse.meta.v1.DeleteTopic
-	61, // 59: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	61, // 60: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	61, // 61: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	36, // 62: streamhouse.meta.v1.MergeSegments.expired_ms:type_name -> streamhouse.meta.v1.MergeSegments.ExpiredMsEntry
-	61, // 63: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	37, // 64: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	43, // 65: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	30, // 66: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 67: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	29, // 68: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	4,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
+	5,  // 1: streamhouse.meta.v1.Command.register_node:type_name -> streamhouse.meta.v1.RegisterNode
+	6,  // 2: streamhouse.meta.v1.Command.set_node_state:type_name -> streamhouse.meta.v1.SetNodeState
+	8,  // 3: streamhouse.meta.v1.Command.remove_node:type_name -> streamhouse.meta.v1.RemoveNode
+	9,  // 4: streamhouse.meta.v1.Command.create_shard:type_name -> streamhouse.meta.v1.CreateShard
+	10, // 5: streamhouse.meta.v1.Command.set_shard_replicas:type_name -> streamhouse.meta.v1.SetShardReplicas
+	11, // 6: streamhouse.meta.v1.Command.note_replica:type_name -> streamhouse.meta.v1.NoteReplica
+	12, // 7: streamhouse.meta.v1.Command.create_topic:type_name -> streamhouse.meta.v1.CreateTopic
+	13, // 8: streamhouse.meta.v1.Command.alter_topic:type_name -> streamhouse.meta.v1.AlterTopic
+	14, // 9: streamhouse.meta.v1.Command.delete_topic:type_name -> streamhouse.meta.v1.DeleteTopic
+	16, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
+	17, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
+	23, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
+	24, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
+	25, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
+	27, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
+	29, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
+	18, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
+	39, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
+	3,  // 19: streamhouse.meta.v1.Command.batch:type_name -> streamhouse.meta.v1.Batch
+	19, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
+	21, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
+	22, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
+	40, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
+	41, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
+	26, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
+	28, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
+	42, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
+	43, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
+	44, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
+	45, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
+	46, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
+	47, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
+	48, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
+	49, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
+	50, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
+	51, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
+	52, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
+	7,  // 38: streamhouse.meta.v1.Command.cordon_node:type_name -> streamhouse.meta.v1.CordonNode
+	53, // 39: streamhouse.meta.v1.Command.open_generation:type_name -> streamhouse.meta.v1.OpenGeneration
+	54, // 40: streamhouse.meta.v1.Command.sweep_generations:type_name -> streamhouse.meta.v1.SweepGenerations
+	55, // 41: streamhouse.meta.v1.Command.note_audit:type_name -> streamhouse.meta.v1.NoteAudit
+	56, // 42: streamhouse.meta.v1.Command.seal_segments:type_name -> streamhouse.meta.v1.SealSegments
+	57, // 43: streamhouse.meta.v1.Command.unseal_segments:type_name -> streamhouse.meta.v1.UnsealSegments
+	58, // 44: streamhouse.meta.v1.Command.discard_reference:type_name -> streamhouse.meta.v1.DiscardReference
+	15, // 45: streamhouse.meta.v1.Command.undelete_topic:type_name -> streamhouse.meta.v1.UndeleteTopic
+	20, // 46: streamhouse.meta.v1.Command.expire_records:type_name -> streamhouse.meta.v1.ExpireRecords
+	2,  // 47: streamhouse.meta.v1.Command.preconditions:type_name -> streamhouse.meta.v1.Precondition
+	1,  // 48: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	44, // 49: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	32, // 50: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	59, // 51: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	60, // 52: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	60, // 53: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	61, // 54: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	33, // 55: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	34, // 56: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	35, // 57: streamhouse.meta.v1.UndeleteTopic.set_config:type_name -> streamhouse.meta.v1.UndeleteTopic.SetConfigEntry
+	36, // 58: streamhouse.meta.v1.UndeleteTopic.terms:type_name -> streamhouse.meta.v1.UndeleteTopic.TermsEntry
+	14, // 59: streamhouse.meta.v1.UndeleteTopic.replace:type_name -> streamhouse.meta.v1.DeleteTopic
+	62, // 60: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	62, // 61: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	62, // 62: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	37, // 63: streamhouse.meta.v1.MergeSegments.expired_ms:type_name -> streamhouse.meta.v1.MergeSegments.ExpiredMsEntry
+	62, // 64: streamhouse.meta.v1.DropObjects.orphan_segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	38, // 65: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	44, // 66: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	31, // 67: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 68: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	30, // 69: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -3523,7 +3601,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_command_proto_rawDesc), len(file_streamhouse_meta_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -48,7 +48,10 @@ type GroupCommand struct {
 	// May be set together with a heartbeat that joins a classic group. Requires feature level 19.
 	Conversion *GroupConversion `protobuf:"bytes,15,opt,name=conversion,proto3" json:"conversion,omitempty"`
 	// Set together with classic, at feature level 19 or above.
-	Tenure        *GroupTenure `protobuf:"bytes,16,opt,name=tenure,proto3" json:"tenure,omitempty"`
+	Tenure *GroupTenure `protobuf:"bytes,16,opt,name=tenure,proto3" json:"tenure,omitempty"`
+	// May be set together with delete or native_commit, which are then rejected unless the group's offsets have this
+	// revision. Requires feature level 20.
+	Revision      string `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -220,6 +223,13 @@ func (x *GroupCommand) GetTenure() *GroupTenure {
 		return x.Tenure
 	}
 	return nil
+}
+
+func (x *GroupCommand) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
 }
 
 type isGroupCommand_Command interface {
@@ -1774,7 +1784,7 @@ var File_streamhouse_meta_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\x1a$streamhouse/meta/v1/group_undo.proto\"\x9a\a\n" +
+	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\x1a$streamhouse/meta/v1/group_undo.proto\"\xb6\a\n" +
 	"\fGroupCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12C\n" +
 	"\theartbeat\x18\x02 \x01(\v2#.streamhouse.meta.v1.GroupHeartbeatH\x00R\theartbeat\x127\n" +
@@ -1795,7 +1805,8 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"conversion\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConversionR\n" +
 	"conversion\x128\n" +
-	"\x06tenure\x18\x10 \x01(\v2 .streamhouse.meta.v1.GroupTenureR\x06tenureB\t\n" +
+	"\x06tenure\x18\x10 \x01(\v2 .streamhouse.meta.v1.GroupTenureR\x06tenure\x12\x1a\n" +
+	"\brevision\x18\x11 \x01(\tR\brevisionB\t\n" +
 	"\acommand\"Y\n" +
 	"\vGroupTenure\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x05R\x05epoch\x12 \n" +

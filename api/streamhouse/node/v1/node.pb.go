@@ -2529,7 +2529,9 @@ type CommitOffsetsRequest struct {
 	// 0 if the member sent none.
 	CommitSequence int64 `protobuf:"varint,6,opt,name=commit_sequence,json=commitSequence,proto3" json:"commit_sequence,omitempty"`
 	// True if the commit is known to come from a tool.
-	IsReset       bool `protobuf:"varint,7,opt,name=is_reset,json=isReset,proto3" json:"is_reset,omitempty"`
+	IsReset bool `protobuf:"varint,7,opt,name=is_reset,json=isReset,proto3" json:"is_reset,omitempty"`
+	// If set, a commit without a member is rejected unless the group's offsets have this revision. Requires feature level 20.
+	Revision      string `protobuf:"bytes,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2611,6 +2613,13 @@ func (x *CommitOffsetsRequest) GetIsReset() bool {
 		return x.IsReset
 	}
 	return false
+}
+
+func (x *CommitOffsetsRequest) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
 }
 
 type GroupOffset struct {
@@ -7095,7 +7104,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\ftimestamp_ms\x18\x02 \x01(\x03R\vtimestampMs\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\x128\n" +
 	"\x04ends\x18\x04 \x01(\v2$.streamhouse.node.v1.TransactionEndsR\x04ends\x12$\n" +
-	"\rtransactional\x18\x05 \x01(\bR\rtransactional\"\x82\x02\n" +
+	"\rtransactional\x18\x05 \x01(\bR\rtransactional\"\x9e\x02\n" +
 	"\x14CommitOffsetsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12:\n" +
@@ -7103,7 +7112,8 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\tmember_id\x18\x04 \x01(\tR\bmemberId\x12!\n" +
 	"\fmember_epoch\x18\x05 \x01(\x05R\vmemberEpoch\x12'\n" +
 	"\x0fcommit_sequence\x18\x06 \x01(\x03R\x0ecommitSequence\x12\x19\n" +
-	"\bis_reset\x18\a \x01(\bR\aisReset\"d\n" +
+	"\bis_reset\x18\a \x01(\bR\aisReset\x12\x1a\n" +
+	"\brevision\x18\b \x01(\tR\brevision\"d\n" +
 	"\vGroupOffset\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
