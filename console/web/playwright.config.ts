@@ -11,6 +11,7 @@ export default defineConfig({
     { name: "empty", testMatch: "empty.spec.ts" },
     { name: "open", testMatch: "open/*.spec.ts" },
     { name: "mirrors", testMatch: "mirrors.spec.ts" },
+    { name: "feedback", testMatch: "feedback/*.spec.ts" },
     { name: "access", testMatch: "access.spec.ts" },
     { name: "outage", testMatch: "outage.spec.ts" },
     { name: "proxy", testMatch: "proxy.spec.ts" },

@@ -14,6 +14,7 @@ import {
   link,
   openDialog,
   settle,
+  stat,
   submit,
   table,
   test,
@@ -230,6 +231,34 @@ test("a restricted viewer gets only the data and the buttons that it may use", a
   await asAdmin("PATCH", "/users/viewer", { disabled: true });
   await link(page, "Topics").click();
   await expect(title(page)).toHaveText("Sign in");
+});
+
+test("the figures of topics that the viewer may not see are unknown", async ({ page }) => {
+  await asAdmin("POST", "/users", { name: "outsider" });
+  await asAdmin("POST", "/queues", { name: "packers", topics: ["orders"] });
+  const add = ["packers", "billing"].map((name) => ({
+    user: "outsider",
+    resource_type: "group",
+    name,
+    operation: "describe",
+  }));
+  await asAdmin("PATCH", "/acls", { add });
+  await visit(page, "queues");
+  await signIn(page, await tokenFor("outsider"));
+  await expect.poll(() => cells(page, "Queues", "Queue", "Ready", "Dead")).toEqual([["packers Incomplete", "–", "–"]]);
+  await audit(page, "queues with hidden topics");
+  await link(page, "packers").click();
+  await expect(stat(page, "Ready")).toHaveText("–");
+  await expect(page.getByText("These figures omit the topics that you do not have permission to see.")).toBeVisible();
+  await audit(page, "a queue with hidden topics");
+  await link(page, "Groups").click();
+  await expect
+    .poll(() => cells(page, "Groups", "Group", "Lag in records", "Lag in time"))
+    .toEqual([["billing", "–", "–"]]);
+  await link(page, "billing").click();
+  await expect(stat(page, "Lag in records")).toHaveText("–");
+  await expect(page.getByRole("main")).not.toContainText("Caught up");
+  await asAdmin("DELETE", "/queues/packers");
 });
 
 test("a page from another origin cannot use the API, even with the administrator's cookie", async ({

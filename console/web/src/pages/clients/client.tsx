@@ -148,8 +148,6 @@ function Identity({ client: c }: { client: Client }): VNode {
 function Groups({ label, names }: { label: string; names: string[] }): VNode {
   const queues = useResource([], (signal) => api.GET("/queues", { params: { query: { limit: 1000 } }, signal }), 0);
   const link = (name: string): VNode => {
-    // A browser removes the segments . and .. from a path, so groups with these names have no page.
-    if (name === "." || name === "..") return text(name);
     const isQueue = queues.data?.queues.some((q) => q.name === name);
     return <a href={href([isQueue ? "queues" : "groups", name])}>{text(name)}</a>;
   };

@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 import type { Client } from "../../api/schema";
 import { oneOf } from "../../components/form";
 import { Card, Page } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, Unchecked } from "../../components/states";
 import { Filter, Table, type Column } from "../../components/table";
 import { Text, Time } from "../../components/text";
 import { approximate, bytesPerSecond, count } from "../../format";
@@ -64,11 +64,18 @@ export function NoPermission(): VNode {
   );
 }
 
+/** isAddress relies on the browser's parser, which rewrites a short or an octal IPv4 address. */
+function isAddress(text: string): boolean {
+  if (text.includes(":")) return /^[\da-f:.]+$/i.test(text) && URL.canParse(`http://[${text}]`);
+  return /^[\d.]*\d$/.test(text) && URL.canParse(`http://${text}`) && new URL(`http://${text}`).host === text;
+}
+
 function Clients({ query }: { query: URLSearchParams }): VNode {
   const since = oneOf(periods, query.get("since"), "now");
   const sort = oneOf(orders, query.get("sort"), "findings");
   const typed = Object.keys(filters).map((name) => [name, query.get(name)?.trim() ?? ""] as const);
-  const chosen = typed.filter(([, value]) => value !== "");
+  const [, partialHost] = typed.find(([name, value]) => name === "host" && !isAddress(value)) ?? [];
+  const chosen = typed.filter(([name, value]) => value !== "" && !(name === "host" && partialHost));
   const selection: ClientQuery = { ...Object.fromEntries(chosen), since_ms: periods[since].ms };
   const clients = useClients({ ...selection, sort: sort === "findings" ? undefined : sort, limit: 200 });
   return (
@@ -79,6 +86,11 @@ function Clients({ query }: { query: URLSearchParams }): VNode {
         ))}
         <PeriodLinks current={since} />
       </div>
+      {partialHost && (
+        <p class="notice" role="status">
+          <Text>{partialHost}</Text> is not a complete IP address, so the list is not filtered by host.
+        </p>
+      )}
       <Findings selection={selection} />
       <div class="card clients">
         <Loaded resource={clients}>
@@ -120,8 +132,9 @@ const explainedClients = 5;
 
 /** Findings has its own request, because another order of the table can leave out the clients with findings. */
 function Findings({ selection }: { selection: ClientQuery }): VNode | null {
-  const { data } = useClients({ ...selection, limit: explainedClients + 1 });
-  const clients = data?.clients.filter((c) => c.findings.length > 0) ?? [];
+  const resource = useClients({ ...selection, limit: explainedClients + 1 });
+  if (resource.error) return <Unchecked resource={resource} what="the findings" />;
+  const clients = resource.data?.clients.filter((c) => c.findings.length > 0) ?? [];
   if (clients.length === 0) return null;
   return (
     <Card title="Findings">

@@ -27,15 +27,11 @@ const columns: Column<GroupSummary>[] = [
   {
     title: "Group",
     sort: "name",
-    // A browser removes the segments . and .. from a path, so groups with these names have no page.
-    cell: (g) =>
-      g.name === "." || g.name === ".." ? (
-        g.name
-      ) : (
-        <a class="name" href={href(["groups", g.name])}>
-          <Text>{g.name}</Text>
-        </a>
-      ),
+    cell: (g) => (
+      <a class="name" href={href(["groups", g.name])}>
+        <Text>{g.name}</Text>
+      </a>
+    ),
   },
   { title: "State", secondary: true, cell: (g) => <StateBadge state={g.state} /> },
   {
