@@ -14,6 +14,8 @@ const (
 	loadTicks = 5
 	// maxThrottledShare keeps throttling below a whole Tick, which would mean that the process has not run at all.
 	maxThrottledShare = 0.9
+	// leastCPUShare is the used share of the CPUs below which the node's own work has not delayed it.
+	leastCPUShare = 0.1
 )
 
 // ProcessUsage is what a process has used since it started, and what it may use.
@@ -85,11 +87,15 @@ func (m *Monitor) addReadingLocked(now reading) (f fitness.Figures) {
 	m.readings = append(m.readings[max(len(m.readings)-loadTicks, 0):], now)
 	l := now.loadSince(previous)
 	m.metrics.throttled.Add(l.throttledShare * now.at.Sub(previous.at).Seconds())
-	kiB := func(bytesPerSecond float64) uint32 { return uint32(bytesPerSecond * fitness.Tick.Seconds() / 1024) }
 	f[fitness.DiskKiB], f[fitness.SentKiB], f[fitness.ReceivedKiB] = kiB(l.diskRead), kiB(l.sent.total()), kiB(l.received.total())
 	f.Observe(fitness.CPUTime, time.Duration(l.usedCPUs*float64(fitness.Tick)))
 	f.Observe(fitness.Pause, time.Duration(l.throttledShare*float64(fitness.Tick)))
 	return f
+}
+
+// kiB converts a rate to the unit of the signs that count bytes.
+func kiB(bytesPerSecond float64) uint32 {
+	return uint32(bytesPerSecond * fitness.Tick.Seconds() / 1024)
 }
 
 func (m *Monitor) recentLoad() load {
@@ -131,10 +137,27 @@ func formatRate(bytesPerSecond float64) string {
 
 // busy returns the causes of the resources that are saturated.
 func (m *Monitor) busy(l load) fitness.Causes {
-	return l.withSaturatedCPUs(m.cfg.Gossip.Fitness(m.cfg.NodeID).Busy)
+	return l.saturated(m.cfg.Gossip.Fitness(m.cfg.NodeID).Busy)
 }
 
-func (l load) withSaturatedCPUs(busy fitness.Causes) fitness.Causes {
+// idle returns the causes of the resources that have too little work to be saturated. The announced state outlasts the
+// work by several ticks, so that no leadership moves while a queue drains.
+func (l load) idle() (idle fitness.Causes) {
+	if l.throttledShare == 0 && l.usedCPUs < l.cpus*leastCPUShare {
+		idle |= fitness.Of(fitness.Starved)
+	}
+	if kiB(l.diskRead) < fitness.LeastLoad(fitness.DiskKiB) {
+		idle |= fitness.Of(fitness.DiskSlow)
+	}
+	if kiB(l.sent.total()) < fitness.LeastLoad(fitness.SentKiB) && kiB(l.received.total()) < fitness.LeastLoad(fitness.ReceivedKiB) {
+		idle |= fitness.Of(fitness.Network, fitness.CommitsSlow)
+	}
+	return idle
+}
+
+// saturated corrects the announced causes with the load that describes them.
+func (l load) saturated(announced fitness.Causes) fitness.Causes {
+	busy := announced &^ l.idle()
 	if l.cpus > 0 && l.usedCPUs >= fitness.SaturatedCPUShare*l.cpus {
 		return busy&^fitness.Of(fitness.CommitsSlow) | fitness.Of(fitness.Starved)
 	}

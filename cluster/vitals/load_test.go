@@ -29,10 +29,22 @@ func TestReadingsBecomeRates(t *testing.T) {
 
 	l := m.recentLoad()
 	require.Equal(t, "its network link is saturated while it sends 12.0 MiB/s, mostly to clients", l.describe(fitness.Of(fitness.Network)))
-	require.Equal(t, "it reaches its container's CPU limit of 0.5 cores, which stops it for 50% of the time", l.describe(l.withSaturatedCPUs(0)))
+	require.Equal(t, "it reaches its container's CPU limit of 0.5 cores, which stops it for 50% of the time", l.describe(l.saturated(0)))
 
 	now.at, now.CPULimit, now.Throttled = now.at.Add(time.Second), 4, 9*time.Hour
 	require.Equal(t, uint32(1), m.addReadingLocked(now)[fitness.Pause], "the counter of another cgroup is not comparable")
+}
+
+func TestResourcesWithoutWorkAreNotBusy(t *testing.T) {
+	announced := fitness.Of(fitness.Starved, fitness.Network, fitness.DiskSlow, fitness.CommitsSlow)
+	for want, l := range map[fitness.Causes]load{
+		0:                            {cpus: 2, usedCPUs: 0.02, diskRead: 4 << 10, sent: flow{Nodes: 2 << 10}},
+		fitness.Of(fitness.DiskSlow): {cpus: 2, diskRead: 50 << 20},
+		fitness.Of(fitness.Starved):  {cpus: 2, usedCPUs: 1},
+		fitness.Of(fitness.Network, fitness.CommitsSlow): {cpus: 2, received: flow{Clients: 1 << 20}},
+	} {
+		require.Equal(t, want, l.saturated(announced))
+	}
 }
 
 func TestTrafficCountsBothDirections(t *testing.T) {

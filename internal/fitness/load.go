@@ -23,6 +23,9 @@ import (
 // saturates is too slow for a leader.
 var heavyLoad = Figures{DiskKiB: 4 << 10, LedKiB: 4 << 10, SentKiB: 512, ReceivedKiB: 512, CPUTime: 50}
 
+// LeastLoad returns the value of a sign that measures work below which that work never explains a delay.
+func LeastLoad(s Sign) uint32 { return heavyLoad[s] / margin }
+
 // delays holds the causes that work can imitate.
 const delays Causes = 1<<Starved | 1<<Network | 1<<DiskSlow | 1<<CommitsSlow
 
