@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -97,7 +99,7 @@ func (a *app) benchConsume() *cobra.Command {
 		Use:   "consume TOPIC",
 		Short: "Measure consume throughput",
 		Long: `Consume a topic from the beginning, and report the throughput. The benchmark stops early if
-it reaches the end of the topic.
+it reaches the end of the topic. It fails if there are no records, or if they stop arriving.
 
 Latency is the time that a consumer waits for records. No offsets are committed. Fill the
 topic with "streamhouse bench produce" first.`,
@@ -155,7 +157,7 @@ func (f *benchFlags) commonFlags(cmd *cobra.Command) {
 func (f *benchFlags) writeFlags(cmd *cobra.Command, rate float64) {
 	f.commonFlags(cmd)
 	fl := cmd.Flags()
-	numberFlag(fl, &f.partitions, "partitions", "", 6, "number of partitions if the topic has to be created")
+	numberFlag(fl, &f.partitions, "partitions", "", 6, "number of partitions of a new topic; if you give it, an existing topic must have as many")
 	sizeFlag(fl, &f.load.RecordBytes, "record-size", 1024, "size of each record's value in `bytes`; values resemble log lines")
 	fl.Float64Var(&f.load.Rate, "rate", rate, "records per second; 0 means unlimited")
 	sizeFlag(fl, &f.load.Producer.BatchBytes, "batch-bytes", 256<<10, "maximum batch size in `bytes`, from 1 to 8388608")
@@ -167,7 +169,7 @@ func (f *benchFlags) writeFlags(cmd *cobra.Command, rate float64) {
 // check fills in the load from the flags and validates it.
 func (f *benchFlags) check(cmd *cobra.Command, topic string) error {
 	l := &f.load
-	l.Topic = topic
+	l.Topic, l.Timeout = topic, f.timeout
 	if cmd.Flags().Changed("records") && !cmd.Flags().Changed("duration") {
 		l.Duration = 0
 	}
@@ -182,7 +184,7 @@ func (f *benchFlags) check(cmd *cobra.Command, topic string) error {
 		return usagef("--duration %s: must be greater than 0", l.Duration)
 	case l.Clients < 1 || l.Clients > 1000:
 		return usagef("--clients %d: must be between 1 and 1000", l.Clients)
-	case l.Rate < 0:
+	case l.Rate < 0 || math.IsNaN(l.Rate):
 		return usagef("--rate %g: must be 0 or more", l.Rate)
 	case l.RecordBytes < 0:
 		return usagef("--record-size %d: must be 0 or more", l.RecordBytes)
@@ -213,7 +215,10 @@ func (a *app) bench(ctx context.Context, cmd *cobra.Command, f *benchFlags, topi
 	j := benchJSON{Topic: topic}
 	err := f.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 		t, err := a.ensureTopic(ctx, admin, topic, f.partitions)
-		j.Partitions = len(t.Partitions)
+		if j.Partitions = len(t.Partitions); err == nil && cmd.Flags().Changed("partitions") && j.Partitions != int(f.partitions) {
+			return fmt.Errorf("topic %s has %s, not %d; use another topic, or remove --partitions to measure this one",
+				topic, output.Count(j.Partitions, "partition"), f.partitions)
+		}
 		return err
 	})
 	if err != nil {
@@ -233,6 +238,9 @@ func (a *app) bench(ctx context.Context, cmd *cobra.Command, f *benchFlags, topi
 	}
 	if err == nil {
 		err = ctx.Err()
+	}
+	if err == nil && slices.ContainsFunc(results, func(r bench.Result) bool { return r.Records == 0 }) {
+		err = errors.New("nothing was measured, because the topic has no records or --duration is too short")
 	}
 	return errors.Join(err, a.writeBench(f.format, j, results))
 }
@@ -290,6 +298,8 @@ func (a *app) writeBench(f output.Format, j benchJSON, results []bench.Result) e
 // latencyText formats d with about three significant digits. It does not round durations below one millisecond.
 func latencyText(d time.Duration) string {
 	switch {
+	case d == 0: // nothing was measured
+		return ""
 	case d < time.Millisecond:
 		return d.String()
 	case d < 10*time.Millisecond:

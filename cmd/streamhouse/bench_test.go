@@ -53,3 +53,18 @@ func TestBenchErrors(t *testing.T) {
 		"bench produce t --timeout -1s":           "usage: --timeout: got -1s; must not be negative",
 	})
 }
+
+func TestBenchFailsInsteadOfMeasuringSomethingElse(t *testing.T) {
+	s := newShell(t, "empty")
+	r := s.run("", "bench", "consume", "empty")
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stderr, "nothing was measured")
+	require.NotContains(t, r.stdout, "0s", "an unknown latency is not 0")
+
+	r = s.run("", "bench", "produce", "empty", "--records", "1", "--partitions", "12")
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stderr, "topic empty has 1 partition, not 12; use another topic, or remove --partitions")
+	require.Empty(t, s.cluster.Values("empty", 0))
+	require.Equal(t, exitUsage, s.run("", "bench", "produce", "empty", "--rate", "NaN").code)
+	s.ok("", "bench", "produce", "empty", "--records", "1", "--partitions", "1")
+}

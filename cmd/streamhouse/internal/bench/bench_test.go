@@ -3,6 +3,7 @@ package bench_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -93,6 +94,23 @@ func TestConsumeEndsInsideGap(t *testing.T) {
 	require.NoError(t, errors.Join(err, p.Close(t.Context()), c.Close()))
 	records, _ := m.Totals()
 	require.EqualValues(t, 1, records)
+}
+
+func TestConsumeFailsIfRecordsStopArriving(t *testing.T) {
+	_, node, dial := startCluster(t, 1)
+	_, err := bench.Produce(t.Context(), dial, bench.Load{Topic: "t", Records: 1, Clients: 1}, bench.NewMeter())
+	require.NoError(t, err)
+	node.Before = func(method string) error {
+		if strings.HasPrefix(method, "Consume") {
+			return clienttest.Error(codes.Unavailable, streamhousev1.ErrorReason_ERROR_REASON_NO_LEADER, "no leader", nil)
+		}
+		return nil
+	}
+	for _, load := range []bench.Load{{Timeout: 100 * time.Millisecond}, {Duration: 3 * time.Second}} {
+		load.Topic, load.Clients = "t", 1
+		_, err = bench.Consume(t.Context(), dial, load, bench.NewMeter())
+		require.ErrorContains(t, err, "more records exist, but none arrived")
+	}
 }
 
 func TestRateAndDuration(t *testing.T) {

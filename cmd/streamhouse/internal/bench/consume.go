@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -12,7 +13,8 @@ import (
 )
 
 // Consume reads a topic from the beginning. It stops when the load is complete, or at the end offsets that the topic
-// had when the benchmark started. The recorded latency is the time that a consumer waited for records.
+// had when the benchmark started. The recorded latency is the time that a consumer waited for records. Consume fails if
+// the records stop arriving, because its rate would then only reflect how long it has waited.
 func Consume(ctx context.Context, dial Dial, load Load, m *Meter) (time.Duration, error) {
 	c, err := dial()
 	if err != nil {
@@ -59,8 +61,12 @@ type reader struct {
 	ends  map[int32]int64 // end offsets of the unfinished partitions
 }
 
-// pollRecords limits the records per Poll.
-const pollRecords = 5000
+const (
+	// pollRecords limits the records per Poll.
+	pollRecords = 5000
+	// pollTimeout is how soon a reader notices that only transaction markers and aborted records were left.
+	pollTimeout = 20 * time.Millisecond
+)
 
 // newConsumer returns a consumer positioned at the given offsets.
 func newConsumer(c *client.Client, load Load, offsets map[int32]int64) (*client.Consumer, error) {
@@ -92,17 +98,48 @@ func (r *reader) run(ctx context.Context, c *client.Client, starts map[int32]int
 	runCtx, stop := r.load.withDeadline(ctx)
 	defer stop()
 	for err == nil && len(r.ends) > 0 && !r.done() {
-		pollStart := time.Now()
-		var records []client.Record
-		if records, err = consumer.Poll(runCtx); err == nil {
-			r.meter.Observe(time.Since(pollStart))
-			r.count(records)
-		}
+		err = r.await(runCtx, consumer)
 	}
-	if runCtx.Err() != nil && ctx.Err() == nil {
+	if errors.Is(err, context.DeadlineExceeded) && runCtx.Err() != nil && ctx.Err() == nil {
 		err = nil // the duration has elapsed
 	}
 	return errors.Join(err, consumer.Close(context.WithoutCancel(ctx)))
+}
+
+// await counts the next records. It returns without records if all partitions turn out to be at their ends.
+func (r *reader) await(ctx context.Context, consumer *client.Consumer) error {
+	start := time.Now()
+	for len(r.ends) > 0 {
+		pollCtx, cancel := context.WithTimeout(ctx, pollTimeout)
+		records, err := consumer.Poll(pollCtx)
+		timedOut := errors.Is(err, context.DeadlineExceeded) && pollCtx.Err() != nil
+		cancel()
+		switch waited := time.Since(start); {
+		case err == nil:
+			r.meter.Observe(waited)
+			r.count(records)
+			r.dropFinished(consumer)
+			return nil
+		case !timedOut:
+			return err
+		case r.load.Timeout > 0 && waited >= r.load.Timeout, ctx.Err() != nil && waited > max(r.load.Duration/2, time.Second):
+			return fmt.Errorf("more records exist, but none arrived for %s; check streamhouse cluster status", waited.Round(time.Millisecond))
+		case ctx.Err() != nil:
+			return ctx.Err()
+		}
+		r.dropFinished(consumer)
+	}
+	return nil
+}
+
+// dropFinished forgets the partitions in which nothing is left to read. Their last offsets need not be records.
+func (r *reader) dropFinished(consumer *client.Consumer) {
+	maps.DeleteFunc(r.ends, func(partition int32, end int64) bool {
+		tp := client.TopicPartition{Topic: r.load.Topic, Partition: partition}
+		position, positionErr := consumer.Position(tp)
+		lag, lagErr := consumer.Lag(tp)
+		return positionErr == nil && position >= end || lagErr == nil && lag == 0
+	})
 }
 
 func (r *reader) done() bool { return r.load.Records > 0 && r.total.Load() >= r.load.Records }
@@ -113,16 +150,9 @@ func (r *reader) count(records []client.Record) {
 	n, bytes := int64(0), int64(0)
 	for i := range records {
 		rec := &records[i]
-		end, unfinished := r.ends[rec.Partition]
-		if !unfinished {
-			continue
-		}
-		if rec.Offset < end { // compaction may have removed the record before the end
+		if end, unfinished := r.ends[rec.Partition]; unfinished && rec.Offset < end {
 			n++
 			bytes += int64(len(rec.Key) + len(rec.Value))
-		}
-		if rec.Offset+1 >= end {
-			delete(r.ends, rec.Partition)
 		}
 	}
 	r.total.Add(n)

@@ -23,6 +23,8 @@ type Load struct {
 	Records int64
 	// Duration stops the benchmark after this long. Zero means no limit.
 	Duration time.Duration
+	// Timeout limits how long Consume waits for the next records. Zero means no limit.
+	Timeout time.Duration
 	// RecordBytes is the size of each record's value.
 	RecordBytes int
 	// Rate limits the records produced per second. Zero means no limit.
