@@ -98,10 +98,24 @@ need ca.key, so store it elsewhere.`,
 			if err != nil {
 				return err
 			}
+			newCA, newGossipKey := dir.Lacks("ca.crt"), dir.Lacks("gossip.key")
 			expires, err := dir.Issue(i.Request)
 			if err != nil {
 				return err
 			}
+			switch { // A wrong --dir must not look like a renewal.
+			case newCA:
+				a.logf("created a new CA and a new gossip key in %s; an existing cluster does not accept them", dir)
+			case newGossipKey:
+				a.logf("used the CA in %s, and created a new gossip key; do not give that key to the nodes of an existing cluster", dir)
+			default:
+				a.logf("used the CA and the gossip key in %s", dir)
+			}
+			names, err := dir.NodeNames()
+			if err != nil {
+				return err
+			}
+			a.logf("the node certificate has the names %s", strings.Join(names, ", "))
 			a.logf("the certificates for the nodes and for %s are valid until %s; start each node with these files:", dev.User, expires.Format(time.RFC3339))
 			flags := dir.NodeFlags()
 			for _, name := range slices.Sorted(maps.Keys(flags)) {
@@ -150,13 +164,18 @@ func (a *app) tlsAddCA() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add-ca",
 		Short: "Add a new CA for rotation",
-		Long: `Add a new CA at the top of ca.crt, and replace ca.key with the new CA's key. Certificates
-issued by the old CA stay valid as long as that CA remains in ca.crt.`,
+		Long: `Add a new CA at the top of ca.crt, and replace ca.key with the new CA's key. The previous
+key moves to ca.key.1, or to the next free number. Certificates issued by the old CA stay valid
+as long as that CA remains in ca.crt.`,
 		Example: "  streamhouse tls add-ca --dir ./tls",
 		Args:    exactArgs(),
 		RunE: a.runE(func(context.Context, *cobra.Command, []string) error {
-			if err := issue.Dir(dir).AddCA(); err != nil {
+			previousKey, err := issue.Dir(dir).AddCA()
+			if err != nil {
 				return err
+			}
+			if previousKey != "" {
+				a.logf("the key of the previous CA is now in %s; keep it secret, and delete it when that CA leaves ca.crt", previousKey)
 			}
 			a.logf("distribute %s to all nodes and clients, then issue new certificates with streamhouse tls init and add-user", filepath.Join(dir, "ca.crt"))
 			return nil

@@ -86,9 +86,14 @@ func (d Dir) Issue(r Request) (expires time.Time, err error) {
 	if err != nil {
 		return expires, err
 	}
-	names, err := d.nodeNames()
+	names, err := d.NodeNames()
 	if err != nil {
 		return expires, err
+	}
+	if d.Lacks("gossip.key") {
+		if err := disk.WriteFile(d.path("gossip.key"), []byte(GossipKey()), 0o600); err != nil {
+			return expires, err
+		}
 	}
 	if r.ClusterName != "" {
 		names[0] = certs.DefaultNodeName(r.ClusterName)
@@ -131,23 +136,19 @@ func (d Dir) Users() (names []string) {
 	return names
 }
 
-func (d Dir) missing(name string) bool {
+// Lacks reports whether the directory has no file of that name.
+func (d Dir) Lacks(name string) bool {
 	_, err := os.Lstat(d.path(name))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// create creates the directory and the gossip key if they are missing. It creates a CA only if the directory has
-// neither CA files nor a node certificate.
+// create creates the directory if it is missing. It creates a CA only if the directory has neither CA files nor a node
+// certificate.
 func (d Dir) create() error {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
-	if d.missing("gossip.key") {
-		if err := disk.WriteFile(d.path("gossip.key"), []byte(GossipKey()), 0o600); err != nil {
-			return err
-		}
-	}
-	if !d.missing("ca.crt") || !d.missing("ca.key") || !d.missing("node.crt") {
+	if !d.Lacks("ca.crt") || !d.Lacks("ca.key") || !d.Lacks("node.crt") {
 		return nil
 	}
 	ca, err := NewCA()
@@ -159,7 +160,7 @@ func (d Dir) create() error {
 
 // readCA returns the signing CA, which is the first one in ca.crt.
 func (d Dir) readCA() (*Pair, error) {
-	if d.missing("ca.crt") {
+	if d.Lacks("ca.crt") {
 		return nil, fmt.Errorf("%s has no ca.crt; pass another --dir, or run streamhouse tls init in an empty directory", d)
 	}
 	pair, err := tls.LoadX509KeyPair(d.path("ca.crt"), d.path("ca.key"))
@@ -172,10 +173,10 @@ func (d Dir) readCA() (*Pair, error) {
 	return &Pair{pair.Leaf, pair.PrivateKey.(crypto.Signer)}, nil
 }
 
-// nodeNames returns the DNS name that identifies nodes, followed by the hosts in the node certificate. Without a
+// NodeNames returns the DNS name that identifies nodes, followed by the hosts in the node certificate. Without a
 // certificate, it returns the defaults.
-func (d Dir) nodeNames() ([]string, error) {
-	if d.missing("node.crt") {
+func (d Dir) NodeNames() ([]string, error) {
+	if d.Lacks("node.crt") {
 		return []string{certs.DefaultNodeName("streamhouse"), "localhost", "127.0.0.1", "::1"}, nil
 	}
 	chain, err := certs.ReadCertificates(d.path("node.crt"))
@@ -192,15 +193,34 @@ func (d Dir) nodeNames() ([]string, error) {
 	return names, nil
 }
 
-// AddCA creates a new CA that signs all future certificates. The existing CAs remain in ca.crt, after the new one.
-func (d Dir) AddCA() error {
+// AddCA creates a new CA that signs all future certificates. The existing CAs remain in ca.crt, after the new one. It
+// returns the path of a copy of the previous key, or "" if the directory lacked that key.
+func (d Dir) AddCA() (previousKey string, _ error) {
 	old, err := certs.ReadCertificates(d.path("ca.crt"))
 	if err != nil {
-		return err
+		return "", err
 	}
 	ca, err := NewCA()
 	if err != nil {
-		return err
+		return "", err
 	}
-	return ca.Write(d.path("ca"), old...)
+	if !d.Lacks("ca.key") {
+		if previousKey, err = d.copyCAKey(); err != nil {
+			return "", err
+		}
+	}
+	return previousKey, ca.Write(d.path("ca"), old...)
+}
+
+// copyCAKey copies ca.key to the first unused name of ca.key.1, ca.key.2 and so on, and returns that path.
+func (d Dir) copyCAKey() (string, error) {
+	key, err := os.ReadFile(d.path("ca.key"))
+	if err != nil {
+		return "", err
+	}
+	for n := 1; ; n++ {
+		if name := fmt.Sprintf("ca.key.%d", n); d.Lacks(name) {
+			return d.path(name), disk.WriteFile(d.path(name), key, 0o600)
+		}
+	}
 }
