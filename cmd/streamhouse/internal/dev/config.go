@@ -245,9 +245,7 @@ func (c *Config) serverArgs(n *Node, all []*Node) []string {
 			others = append(others, o.listen.gossip)
 		}
 	}
-	if len(others) > 0 {
-		args = append(args, "--join", strings.Join(others, ","))
-	}
+	args = append(args, "--join", strings.Join(others, ",")) // Even an empty list overrides a variable that names another cluster.
 	return append(args, c.ServerArgs...)
 }
 

@@ -275,3 +275,10 @@ func TestTrashLastsAnHourUnlessTheUserChooses(t *testing.T) {
 	t.Setenv("STREAMHOUSE_UNDELETE_WINDOW", "0")
 	require.Empty(t, window())
 }
+
+func TestASingleNodeIgnoresTheVariableThatJoinsAnotherCluster(t *testing.T) {
+	c := Config{Nodes: 1}
+	nodes := c.nodes()
+	args := c.serverArgs(nodes[0], nodes)
+	require.Equal(t, []string{"--join", ""}, args[len(args)-2:])
+}
