@@ -123,10 +123,14 @@ func (a *app) awaitStop(ctx context.Context, c *connection, files certs.ClientFi
 		return usagef("--may-stop: --addr must name only the node to stop")
 	}
 	return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+		var nameNode sync.Once
 		reason, err := health.AwaitStop(ctx, func(ctx context.Context) (client.Cluster, error) {
 			ctx, cancel := context.WithTimeout(ctx, maxRequestTimeout)
 			defer cancel()
 			cluster, err := admin.ClusterStatus(ctx)
+			if err == nil { // A variable may have selected another node than the one that the user is about to stop.
+				nameNode.Do(func() { a.logf("checking node %s of cluster %s at %s", cluster.AskedNode, cluster.Name, c.target) })
+			}
 			markUnreadyNodesDown(ctx, cluster, files)
 			return cluster, err
 		}, func(reason string) { a.logf("not safe to stop the node yet: %s", reason) })

@@ -56,6 +56,7 @@ func TestHealthCommand(t *testing.T) {
 func TestMayStopAndAboveFlags(t *testing.T) {
 	s := newShell(t)
 	require.Contains(t, s.ok("", "health", "--may-stop"), "safe to stop: a cluster of fewer than 3 nodes")
+	require.Contains(t, s.run("", "health", "--may-stop").stderr, "checking node n1 of cluster test at "+s.node.Addr())
 	for line, want := range map[string]string{
 		"health --addr NODE":                       "--addr requires --may-stop",
 		"health --may-stop --addr NODE,NODE":       "only the node to stop",
