@@ -90,6 +90,23 @@ func TestStatusCountsTheACLsThatTheModeIgnores(t *testing.T) {
 	}
 }
 
+func TestStatusReadsTheUpgradeHoldOnlyOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		hold := func(include bool) *bool {
+			s, err := f.GetClusterStatus(t.Context(), &streamhousev1.GetClusterStatusRequest{IncludeUpgradeHold: include})
+			require.NoError(t, err)
+			return s.UpgradeHeld
+		}
+		require.Equal(t, new(false), hold(true))
+		f.cfg.UpgradeHeld = func(context.Context) (bool, error) { return true, nil }
+		require.Equal(t, new(true), hold(true))
+		require.Nil(t, hold(false))
+		f.cfg.UpgradeHeld = func(ctx context.Context) (bool, error) { <-ctx.Done(); return false, ctx.Err() }
+		require.Nil(t, hold(true), "a store that hangs must neither fail the status nor look like no hold")
+	})
+}
+
 func TestStatusBlamesTheCertificateAndNotTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -17,4 +18,18 @@ func (a *Cluster) HoldUpgrade(ctx context.Context, r *streamhousev1.HoldUpgradeR
 		return nil, err
 	}
 	return &streamhousev1.HoldUpgradeResponse{FeatureLevel: a.meta.View().FeatureLevel()}, nil
+}
+
+// holdReadTimeout keeps a status short while the object store is down.
+const holdReadTimeout = 2 * time.Second
+
+// upgradeHeld reports whether the feature level is pinned, or returns nil if the object store does not respond.
+func (a *Cluster) upgradeHeld(ctx context.Context) *bool {
+	ctx, cancel := context.WithTimeout(ctx, holdReadTimeout)
+	defer cancel()
+	held, err := a.cfg.UpgradeHeld(ctx)
+	if err != nil {
+		return nil
+	}
+	return &held
 }

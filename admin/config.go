@@ -53,6 +53,8 @@ type Config struct {
 	// HoldUpgrade pins the cluster to its current feature level, or releases the hold. If nil, requests to hold an
 	// upgrade fail.
 	HoldUpgrade func(ctx context.Context, hold bool) error
+	// UpgradeHeld reports whether the feature level is pinned. If nil, it never is.
+	UpgradeHeld func(ctx context.Context) (bool, error)
 	// ObjectStore is the URL of this node's object store, without credentials. If empty, the status shows the URL that
 	// the cluster was bootstrapped with.
 	ObjectStore string
@@ -96,6 +98,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.HoldUpgrade == nil {
 		c.HoldUpgrade = func(context.Context, bool) error { return errors.New("this node does not support holding an upgrade") }
+	}
+	if c.UpgradeHeld == nil {
+		c.UpgradeHeld = func(context.Context) (bool, error) { return false, nil }
 	}
 	if c.Report == nil {
 		c.Report = func(context.Context) *routing.NodeReport { return nil }

@@ -245,6 +245,16 @@ func (a *Admin) FinishUpgrade(ctx context.Context) error {
 	return err
 }
 
+// UpgradeHeld reports whether [Admin.HoldUpgrade] has pinned the feature level. It returns nil if that is unknown, because
+// the object store does not respond or the node is too old to report it.
+func (a *Admin) UpgradeHeld(ctx context.Context) (*bool, error) {
+	res, err := request(ctx, a.c, idempotent, api.GetClusterStatus, &streamhousev1.GetClusterStatusRequest{IncludeUpgradeHold: true})
+	if err != nil {
+		return nil, err
+	}
+	return res.UpgradeHeld, nil
+}
+
 func (a *Admin) setUpgradeHold(ctx context.Context, hold bool) (uint32, error) {
 	res, err := request(ctx, a.c, idempotent, api.HoldUpgrade, &streamhousev1.HoldUpgradeRequest{Hold: hold})
 	return res.GetFeatureLevel(), err

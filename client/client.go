@@ -42,6 +42,7 @@ type Client struct {
 
 	conditionalProducers producerPool
 	metadataVersion      atomic.Uint64 // counts the updates of topics and leaders
+	outdated             atomic.Bool   // see Admin.Outdated
 
 	mu           sync.Mutex
 	closed       bool

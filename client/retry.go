@@ -156,7 +156,11 @@ func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(con
 		if err == nil {
 			c.recordSuccess()
 			// A node that is sick, cut off or decommissioned keeps responding, so no failure makes the client leave it.
-			if res, ok := any(out).(interface{ GetOutdated() bool }); ok && res.GetOutdated() || node.unfit.Load() {
+			res, ok := any(out).(interface{ GetOutdated() bool })
+			if ok {
+				c.outdated.Store(res.GetOutdated())
+			}
+			if ok && res.GetOutdated() || node.unfit.Load() {
 				c.rotateFrom(node)
 			}
 			return out, nil

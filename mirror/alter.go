@@ -199,6 +199,7 @@ func (c *Controller) checkSource(ctx context.Context, a *alteration, withACLs bo
 	case id == "":
 		a.notices.Addf(noticeTopic, "", "the source has no cluster ID, so nothing shows that it is the same cluster; compare the copies with streamhouse mirror verify")
 	}
+	noteTypos(&a.notices, a.next.Spec, a.all.mirror.Spec, listing)
 	if a.widensTopics() {
 		for _, pattern := range unusedPatterns(a.next.Spec.GetTopics(), slices.Collect(maps.Keys(listing.Topics))) {
 			a.notices.Addf(noticeTopic, "", "no topic that the mirror can see at the source matches %s", explainPattern(pattern))

@@ -62,7 +62,7 @@ func (c *Controller) Resume(ctx context.Context, r *streamhousev1.ResumeMirrorRe
 	lossless := stopped.where(func(t *fsm.Topic) bool { return !hasLoss(t) })
 	if !r.GetSkip() {
 		for _, t := range stopped.where(hasLoss).topics {
-			n.Addf(noticeTopic, t.Name, "remains stopped until it is reset, or resumed with --skip to accept the loss: %s", t.Mirror.GetMessage())
+			n.Missingf(noticeTopic, t.Name, "remains stopped until it is reset, or resumed with --skip to accept the loss: %s", t.Mirror.GetMessage())
 		}
 		stopped = lossless
 	}

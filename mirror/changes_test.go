@@ -35,6 +35,7 @@ func TestResumeSkipsOnlyWhenAsked(t *testing.T) {
 		res, err = f.Resume(t.Context(), &streamhousev1.ResumeMirrorRequest{Name: "old"})
 		require.NoError(t, err)
 		require.Contains(t, noticeText(res.GetNotices()), "topic a: remains stopped")
+		require.True(t, res.GetNotices()[0].GetIncomplete())
 		f.requireStates("gap", "mirroring")
 		require.NoError(t, errorOf(f.Resume(t.Context(), &streamhousev1.ResumeMirrorRequest{Name: "old", Skip: true})))
 		require.Equal(t, map[int32]int64{0: 25}, f.stored("a").Mirror.GetSkipTo())

@@ -48,7 +48,8 @@ func (c *Controller) planConfirmations(
 				changes = append(changes, change)
 			}
 		case asked:
-			n.Addf(noticeTopic, t.Name, "keeps waiting for offsets for which the source sends no records; to skip them, name the topic: %s", command)
+			n.Missingf(noticeTopic, t.Name, "keeps waiting for offsets for which the source sends no records; to skip them, name the topic: %s",
+				command)
 		case named:
 			n.Addf(noticeTopic, t.Name, "skips nothing, because its status names no offsets to confirm")
 		}

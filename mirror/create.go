@@ -45,7 +45,7 @@ func (c *Controller) Create(ctx context.Context, r *streamhousev1.CreateMirrorRe
 		return nil, err
 	}
 	defer client.Close()
-	plan, err := c.planMirror(ctx, client, m)
+	plan, err := c.planMirror(ctx, client, m, &n)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (c *Controller) checkSecret(ctx context.Context, m *fsm.Mirror, n *source.N
 }
 
 // planMirror connects to the source, sets the mirror's SourceClusterID, and returns the topics to create.
-func (c *Controller) planMirror(ctx context.Context, client *source.Client, m *fsm.Mirror) (*topicPlan, error) {
+func (c *Controller) planMirror(ctx context.Context, client *source.Client, m *fsm.Mirror, n *source.Notices) (*topicPlan, error) {
 	listing, err := connect(ctx, client)
 	if err != nil {
 		return nil, err
@@ -138,6 +138,7 @@ func (c *Controller) planMirror(ctx context.Context, client *source.Client, m *f
 	if err := view.CheckMirrorChange(createChange(m)); err != nil {
 		return nil, err
 	}
+	noteTypos(n, m.Spec, nil, listing)
 	return c.planNewTopics(ctx, client, view, m, listing)
 }
 

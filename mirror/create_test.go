@@ -79,6 +79,25 @@ func TestDryRunListsWhatCannotBeCopied(t *testing.T) {
 	})
 }
 
+func TestNewPatternsAreCheckedForTypos(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.addTopic("orders")
+		f.addTopic("secrets")
+		r := createRequest()
+		r.Spec.Topics, r.Spec.ExcludeTopics = []string{"ordres", "invoices", "secre.*"}, []string{"secrts"}
+		res, err := f.Create(t.Context(), r)
+		require.NoError(t, err)
+		require.Regexp(t, `^(topic .*\n)+typo ordres: .*did you mean orders.*\ntypo secrts: .*did you mean secrets.*\n$`,
+			noticeText(res.GetNotices()))
+
+		spec := &streamhousev1.MirrorSpec{Topics: append(r.Spec.Topics, "order")}
+		altered, err := f.Alter(t.Context(), &streamhousev1.AlterMirrorRequest{Name: "old", Spec: spec, Fields: []string{"topics"}})
+		require.NoError(t, err)
+		require.Regexp(t, `^(topic .*\n)+typo order: .*\n$`, noticeText(altered.GetNotices()), "only the new pattern counts")
+	})
+}
+
 func TestThousandsOfTopicsNeedFewCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

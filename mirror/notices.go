@@ -19,6 +19,7 @@ const (
 	noticeSchema   = "schema"
 	noticeNode     = "node"
 	noticeMetadata = "metadata"
+	noticeTypo     = "typo"
 	noticeFailure  = "failure"
 )
 

@@ -3,12 +3,15 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/spelling"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
@@ -70,6 +73,20 @@ func unusedPatterns(patterns, names []string) []string {
 		filter, err := fsm.NewNameFilter("topics", []string{pattern})
 		return err == nil && slices.ContainsFunc(names, filter.Match)
 	})
+}
+
+// noteTypos adds a notice for each plain name in the patterns of a spec that the source lacks, although it has a similar
+// topic. It skips the patterns of the previous spec, which may be nil.
+func noteTypos(n *source.Notices, spec, previous *metav1.MirrorSpec, listing *source.Metadata) {
+	known, accepted := slices.Sorted(maps.Keys(listing.Topics)), slices.Concat(previous.GetTopics(), previous.GetExcludeTopics())
+	for _, name := range unusedPatterns(slices.Concat(spec.GetTopics(), spec.GetExcludeTopics()), known) {
+		if fsm.ValidateName(name) != nil || slices.Contains(accepted, name) {
+			continue
+		}
+		if closest := spelling.Closest(name, known); len(closest) > 0 {
+			n.Addf(noticeTypo, name, "the source has no such topic%s", spelling.Hint(closest[:min(len(closest), maxListed)]))
+		}
+	}
 }
 
 func explainPattern(pattern string) string {

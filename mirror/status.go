@@ -22,7 +22,7 @@ import (
 func (c *Controller) List(ctx context.Context) *streamhousev1.ListMirrorsResponse {
 	current := c.catchUp(ctx)
 	view := c.meta.View()
-	res := &streamhousev1.ListMirrorsResponse{Mirrors: make([]*streamhousev1.Mirror, len(view.Mirrors()))}
+	res := &streamhousev1.ListMirrorsResponse{Mirrors: make([]*streamhousev1.Mirror, len(view.Mirrors())), Outdated: !current}
 	var wg sync.WaitGroup
 	for i, m := range view.Mirrors() {
 		wg.Go(func() {

@@ -84,6 +84,10 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	return n.startAdmin(ctx, st, router)
 }
 
+func (n *Node) upgradeHeld(ctx context.Context) (bool, error) {
+	return recovery.UpgradeHeld(ctx, n.bucket, n.group.View().ClusterID())
+}
+
 // startAdmin starts the component that serves the requests of operators.
 func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router) (err error) {
 	n.admin, err = admin.New(admin.Config{
@@ -102,6 +106,7 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 		HoldUpgrade: func(ctx context.Context, hold bool) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},
+		UpgradeHeld:    n.upgradeHeld,
 		UndeleteWindow: n.cfg.UndeleteWindow,
 
 		Fitness:   n.gossip.Fitness,
@@ -265,9 +270,7 @@ func (n *Node) startController(ctx context.Context, st *stack) error {
 		NodeID: n.cfg.NodeID, Metadata: n.group, Gossip: stayingNodes{n.gossip}, Peers: n.peers, Bucket: n.bucket, Clock: n.clock,
 		LastBackup: n.checkpointer.LastBackup, CheckCurrent: n.guard.Check, DeleteConnections: n.store.DeleteConnections,
 		GenerationInterval: n.cfg.GenerationInterval, History: n.newKeeper(), Pages: n.pages, OnMissing: n.reportMissing,
-		UpgradeHeld: func(ctx context.Context) (bool, error) {
-			return recovery.UpgradeHeld(ctx, n.bucket, n.group.View().ClusterID())
-		},
+		UpgradeHeld:    n.upgradeHeld,
 		BootstrapNodes: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter, ObjectGrace: n.cfg.ObjectGrace, PurgeWithin: n.cfg.PurgeWithin,
 		Logger: n.log, Registerer: n.reg,
 	})

@@ -45,6 +45,7 @@ type Cluster struct {
 	partitionsCreated uint64
 	topicsDeleted     uint32
 	cordoned          map[string]bool
+	upgradeHeld       bool
 	nodeState         map[string]streamhousev1.NodeState
 	calls             []string
 
@@ -315,7 +316,7 @@ func (c *Cluster) topicLocked(name string) (*topic, error) {
 }
 
 // GetClusterStatus reports one shard and the nodes n1 and n2, reflecting any cordon, drain or decommission.
-func (n *Node) GetClusterStatus(context.Context, *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
+func (n *Node) GetClusterStatus(_ context.Context, r *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
 	if err := n.beginRequestAndLock("GetClusterStatus"); err != nil {
 		return nil, err
 	}
@@ -326,6 +327,9 @@ func (n *Node) GetClusterStatus(context.Context, *streamhousev1.GetClusterStatus
 			Shard: 0, Leader: "n1", Term: 3, CommitIndex: 17, LogBytes: 2048, UploadBacklogBytes: 1024,
 			Replicas: []*streamhousev1.ReplicaStatus{{ReplicaId: "n1/01J1", NodeId: "n1", Role: "voter", AppliedIndex: 17}},
 		}},
+	}
+	if r.GetIncludeUpgradeHold() {
+		resp.UpgradeHeld = new(n.c.upgradeHeld)
 	}
 	for i, id := range []string{"n1", "n2"} {
 		st, ok := n.c.nodeState[id]
@@ -422,11 +426,12 @@ func (n *Node) TransferLeader(_ context.Context, r *streamhousev1.TransferLeader
 	return &streamhousev1.TransferLeaderResponse{}, nil
 }
 
-// HoldUpgrade reports feature level 1. It changes no state.
-func (n *Node) HoldUpgrade(context.Context, *streamhousev1.HoldUpgradeRequest) (*streamhousev1.HoldUpgradeResponse, error) {
+// HoldUpgrade sets or releases the hold, and reports feature level 1.
+func (n *Node) HoldUpgrade(_ context.Context, r *streamhousev1.HoldUpgradeRequest) (*streamhousev1.HoldUpgradeResponse, error) {
 	if err := n.beginRequestAndLock("HoldUpgrade"); err != nil {
 		return nil, err
 	}
 	defer n.c.mu.Unlock()
+	n.c.upgradeHeld = r.GetHold()
 	return &streamhousev1.HoldUpgradeResponse{FeatureLevel: 1}, nil
 }

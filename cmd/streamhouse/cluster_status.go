@@ -29,7 +29,7 @@ func (a *app) clusterStatus() *cobra.Command {
 		Short: "Show the health of the cluster, its nodes and its shards",
 		Long: `Show the state of the cluster: its leaders, the shards without a leader, lagging replicas,
 the Raft groups that would become unavailable if a given node stopped now, the shards that
-are starting or draining, and the open moves.
+are starting or draining, the open moves, and an upgrade that is held.
 
 The cluster is "ok" when every shard accepts writes, all expected nodes and replicas are
 healthy, and any single node can be stopped. A cluster of one or two nodes cannot tolerate a
@@ -72,7 +72,7 @@ With --wait ok, the command waits until the cluster is ok, and fails after --tim
 				if cluster.AskedNode == "" && err != nil {
 					return err
 				}
-				return errors.Join(a.showStatus(c.format, cluster, report, a.openMoves(ctx, admin, cluster), addrs.results), err)
+				return errors.Join(a.showStatus(c.format, cluster, report, a.statusDetails(ctx, admin, cluster), addrs.results), err)
 			})
 		}),
 	}
@@ -85,29 +85,40 @@ With --wait ok, the command waits until the cluster is ok, and fails after --tim
 // detailTimeout limits a request whose result a command can do without.
 const detailTimeout = 5 * time.Second
 
-// openMoves returns the open moves. A failure is only logged, because the rest of the status is still useful. It does
-// not ask a node without current metadata, which might make the request wait.
-func (a *app) openMoves(ctx context.Context, admin *client.Admin, c client.Cluster) []client.Move {
-	if c.FeatureLevel < fsm.FeatureLevelMoves || c.Outdated || ctx.Err() != nil {
-		return nil
+// statusDetails holds the parts of the status that need requests of their own. The rest is useful without them.
+type statusDetails struct {
+	moves        []client.Move
+	movesUnknown bool
+	// upgradeHeld is nil if it is unknown.
+	upgradeHeld *bool
+}
+
+// statusDetails does not query a node without current metadata for its moves, because the request might wait.
+func (a *app) statusDetails(ctx context.Context, admin *client.Admin, c client.Cluster) statusDetails {
+	d := statusDetails{movesUnknown: c.FeatureLevel >= fsm.FeatureLevelMoves}
+	if ctx.Err() != nil || c.Founding != nil {
+		return d
 	}
 	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
 	defer cancel()
-	moves, err := admin.ListMoves(ctx)
-	if err != nil {
-		a.logf("failed to get the open moves: %v", clienterr.StripAddress(err))
+	if d.movesUnknown && !c.Outdated {
+		moves, err := admin.ListMoves(ctx)
+		if d.moves, d.movesUnknown = withoutClosedMoves(moves), err != nil; err != nil {
+			a.logf("failed to get the open moves: %v", clienterr.StripAddress(err))
+		}
 	}
-	return withoutClosedMoves(moves)
+	d.upgradeHeld, _ = admin.UpgradeHeld(ctx) // The status shows a failure as unknown.
+	return d
 }
 
-func (a *app) showStatus(format output.Format, c client.Cluster, r health.Report, moves []client.Move, addrs []reach.Result) error {
+func (a *app) showStatus(format output.Format, c client.Cluster, r health.Report, d statusDetails, addrs []reach.Result) error {
 	if format == output.Table {
-		if err := a.writeStatus(c, r, moves); err != nil {
+		if err := a.writeStatus(c, r, d); err != nil {
 			return err
 		}
 		return a.appendTables(a.addrRows(addrs))
 	}
-	status := newStatusJSON(c, r, moves)
+	status := newStatusJSON(c, r, d)
 	status.Addrs = newAddrsJSON(addrs)
 	return output.Write(a.stdout, format, status, nil, mapStrings(c.Nodes, nodeID))
 }

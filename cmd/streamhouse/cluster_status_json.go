@@ -19,6 +19,10 @@ type statusJSON struct {
 	Shards         []shardJSON     `json:"shards"`
 	OpenMoves      []moveJSON      `json:"open_moves"`
 	LinkFaults     []linkFaultJSON `json:"link_faults"`
+	// UpgradeHeld is null if it is unknown.
+	UpgradeHeld *bool `json:"upgrade_held"`
+	// OpenMovesUnknown is present only if OpenMoves is empty for lack of a response.
+	OpenMovesUnknown bool `json:"open_moves_unknown,omitempty"`
 	// UnenforcedACLs is present only if the cluster has ACLs and its security mode is off.
 	UnenforcedACLs int `json:"unenforced_acls,omitempty"`
 	// Addrs is present only with --check-addrs.
@@ -131,12 +135,12 @@ type replicaJSON struct {
 	AppliedIndex uint64 `json:"applied_index"`
 }
 
-func newStatusJSON(c client.Cluster, r health.Report, moves []client.Move) statusJSON {
+func newStatusJSON(c client.Cluster, r health.Report, d statusDetails) statusJSON {
 	s := statusJSON{
 		ClusterID: c.ID, ClusterName: c.Name, ObjectStore: c.ObjectStore, AnsweredBy: c.AskedNode, MetadataLeader: c.MetadataLeader,
 		FeatureLevel: c.FeatureLevel, JoiningNodes: append([]string{}, c.JoiningNodes...),
-		Health: newHealthJSON(r, len(c.Shards)), Nodes: []nodeJSON{}, Shards: []shardJSON{}, OpenMoves: newMovesJSON(moves),
-		LinkFaults: []linkFaultJSON{}, UnenforcedACLs: c.UnenforcedACLs,
+		Health: newHealthJSON(r, len(c.Shards)), Nodes: []nodeJSON{}, Shards: []shardJSON{}, OpenMoves: newMovesJSON(d.moves),
+		LinkFaults: []linkFaultJSON{}, UnenforcedACLs: c.UnenforcedACLs, UpgradeHeld: d.upgradeHeld, OpenMovesUnknown: d.movesUnknown,
 	}
 	s.Health.Metadata.Missing = append([]string{}, c.MissingVoters...)
 	for _, f := range c.LinkFaults {

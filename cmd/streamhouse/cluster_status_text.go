@@ -14,7 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 )
 
-func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move) error {
+func (a *app) writeStatus(c client.Cluster, r health.Report, d statusDetails) error {
 	if c.Founding != nil {
 		_, err := fmt.Fprintln(a.stdout, a.style.Bad(health.BootstrapText(*c.Founding)))
 		return err
@@ -37,6 +37,12 @@ func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move
 	if c.FeatureLevel > 0 {
 		head.Add("Feature level", c.FeatureLevel)
 	}
+	if text := upgradeText(c, d.upgradeHeld); text != "" {
+		head.Add("Upgrade", a.style.Warn(text))
+	}
+	if d.movesUnknown {
+		head.Add("Open moves", a.style.Warn(output.Unknown))
+	}
 	for _, t := range []*output.Rows{head, a.nodeRows(c, r), a.shardRows(c, r)} {
 		if t != head {
 			if _, err := fmt.Fprintln(a.stdout); err != nil {
@@ -47,7 +53,25 @@ func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move
 			return err
 		}
 	}
-	return a.appendTables(a.moveRows(moves, time.Now()))
+	return a.appendTables(a.moveRows(d.moves, time.Now()))
+}
+
+// upgradeText describes a hold on the feature level. It returns "" if there is none.
+func upgradeText(c client.Cluster, held *bool) string {
+	switch {
+	case held == nil && c.FeatureLevel > 0:
+		return "unknown whether it is held"
+	case held == nil || !*held:
+		return ""
+	}
+	text := `held until "streamhouse cluster finish-upgrade"`
+	if len(c.Nodes) > 0 {
+		oldest := slices.MinFunc(c.Nodes, func(m, n client.Node) int { return cmp.Compare(m.FeatureLevel, n.FeatureLevel) })
+		if oldest.FeatureLevel > c.FeatureLevel {
+			text += fmt.Sprintf("; all nodes support feature level %d", oldest.FeatureLevel)
+		}
+	}
+	return text
 }
 
 // addBusyNodes adds the nodes whose own work saturates them, which is not a problem.

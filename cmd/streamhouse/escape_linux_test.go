@@ -36,13 +36,13 @@ func TestTerminalEscapesClusterData(t *testing.T) {
 	c := client.Cluster{Name: controls, ObjectStore: controls, Nodes: []client.Node{{ID: controls, Zone: controls, GRPCAddr: controls}}}
 	r := health.Report{State: health.Degraded, Problems: []string{controls}}
 	for format, times := range map[output.Format]int{output.Table: 6, output.JSON: 6, output.Value: 1} {
-		text := onTerminal(t, func(a *app) { require.NoError(t, a.showStatus(format, c, r, nil, nil)) })
+		text := onTerminal(t, func(a *app) { require.NoError(t, a.showStatus(format, c, r, statusDetails{}, nil)) })
 		require.Equal(t, times, strings.Count(text, escapedControls), text)
 		require.False(t, strings.ContainsAny(text, "\a\u009b\x7f"), text)
 		require.Equal(t, format == output.Table, strings.Contains(text, "\x1b[33m"+escapedControls+"\x1b[0m"), text)
 	}
 	var piped strings.Builder
-	require.NoError(t, (&app{stdout: output.Pipe{W: &piped}}).showStatus(output.Value, c, r, nil, nil))
+	require.NoError(t, (&app{stdout: output.Pipe{W: &piped}}).showStatus(output.Value, c, r, statusDetails{}, nil))
 	require.Equal(t, controls+"\n", piped.String())
 }
 

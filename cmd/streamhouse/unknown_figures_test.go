@@ -14,7 +14,7 @@ import (
 func TestStatusOfAnUnreportedShardHasNoFigures(t *testing.T) {
 	var out strings.Builder
 	c := client.Cluster{Shards: []client.Shard{{Number: 4, Replicas: []client.Replica{{Node: "n2", Role: client.RoleVoter}}}}}
-	require.NoError(t, (&app{stdout: output.Pipe{W: &out}}).writeStatus(c, health.Assess(c, nil), nil))
+	require.NoError(t, (&app{stdout: output.Pipe{W: &out}}).writeStatus(c, health.Assess(c, nil), statusDetails{}))
 	require.Regexp(t, `Not uploaded +unknown`, out.String())
 	require.Regexp(t, `4( +unknown){5} +n2 \(unknown\)`, out.String())
 }
@@ -22,7 +22,7 @@ func TestStatusOfAnUnreportedShardHasNoFigures(t *testing.T) {
 func TestStatusWithoutMetadataDoesNotShowAnEmptyCluster(t *testing.T) {
 	var out strings.Builder
 	c := client.Cluster{AskedNode: "n1", Standing: client.Standing{Outdated: true}}
-	require.NoError(t, (&app{stdout: output.Pipe{W: &out}}).writeStatus(c, health.Assess(c, nil), nil))
+	require.NoError(t, (&app{stdout: output.Pipe{W: &out}}).writeStatus(c, health.Assess(c, nil), statusDetails{}))
 	require.Regexp(t, `Shards +unknown\nNot uploaded +unknown`, out.String())
 }
 

@@ -79,9 +79,11 @@ func (NodeState) EnumDescriptor() ([]byte, []int) {
 
 // GetClusterStatusRequest is the request for GetClusterStatus.
 type GetClusterStatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether to report upgrade_held, which costs a request to the object store.
+	IncludeUpgradeHold bool `protobuf:"varint,1,opt,name=include_upgrade_hold,json=includeUpgradeHold,proto3" json:"include_upgrade_hold,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusRequest) Reset() {
@@ -112,6 +114,13 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
 	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *GetClusterStatusRequest) GetIncludeUpgradeHold() bool {
+	if x != nil {
+		return x.IncludeUpgradeHold
+	}
+	return false
 }
 
 // GetClusterStatusResponse is the state of the cluster as seen by one node.
@@ -148,8 +157,11 @@ type GetClusterStatusResponse struct {
 	MissingVoters []string `protobuf:"bytes,15,rep,name=missing_voters,json=missingVoters,proto3" json:"missing_voters,omitempty"`
 	// The number of ACLs that have no effect, because the security mode is off.
 	UnenforcedAcls uint32 `protobuf:"varint,16,opt,name=unenforced_acls,json=unenforcedAcls,proto3" json:"unenforced_acls,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether HoldUpgrade has pinned the feature level. It is absent if it was not requested, if the node is too old to
+	// report it, or if the object store did not respond.
+	UpgradeHeld   *bool `protobuf:"varint,17,opt,name=upgrade_held,json=upgradeHeld,proto3,oneof" json:"upgrade_held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusResponse) Reset() {
@@ -292,6 +304,13 @@ func (x *GetClusterStatusResponse) GetUnenforcedAcls() uint32 {
 		return x.UnenforcedAcls
 	}
 	return 0
+}
+
+func (x *GetClusterStatusResponse) GetUpgradeHeld() bool {
+	if x != nil && x.UpgradeHeld != nil {
+		return *x.UpgradeHeld
+	}
+	return false
 }
 
 // Founding describes a node that is waiting to bootstrap or join a cluster.
@@ -2797,8 +2816,9 @@ var File_streamhouse_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/cluster.proto\x12\x0estreamhouse.v1\x1a\x1astreamhouse/v1/error.proto\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\x8d\x05\n" +
+	"\x1cstreamhouse/v1/cluster.proto\x12\x0estreamhouse.v1\x1a\x1astreamhouse/v1/error.proto\"K\n" +
+	"\x17GetClusterStatusRequest\x120\n" +
+	"\x14include_upgrade_hold\x18\x01 \x01(\bR\x12includeUpgradeHold\"\xc6\x05\n" +
 	"\x18GetClusterStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -2817,7 +2837,9 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x0fmetadata_voters\x18\r \x01(\rR\x0emetadataVoters\x12)\n" +
 	"\x10metadata_stalled\x18\x0e \x01(\bR\x0fmetadataStalled\x12%\n" +
 	"\x0emissing_voters\x18\x0f \x03(\tR\rmissingVoters\x12'\n" +
-	"\x0funenforced_acls\x18\x10 \x01(\rR\x0eunenforcedAcls\"m\n" +
+	"\x0funenforced_acls\x18\x10 \x01(\rR\x0eunenforcedAcls\x12&\n" +
+	"\fupgrade_held\x18\x11 \x01(\bH\x00R\vupgradeHeld\x88\x01\x01B\x0f\n" +
+	"\r_upgrade_held\"m\n" +
 	"\bFounding\x12\x1d\n" +
 	"\n" +
 	"nodes_seen\x18\x01 \x01(\x05R\tnodesSeen\x12%\n" +
@@ -3110,6 +3132,7 @@ func file_streamhouse_v1_cluster_proto_init() {
 		return
 	}
 	file_streamhouse_v1_error_proto_init()
+	file_streamhouse_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_streamhouse_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -643,7 +643,8 @@ func (x *MirrorGroup) GetSourceMembers() int32 {
 // MirrorNotice describes something that a mirror does not copy, or that needs the attention of an operator.
 type MirrorNotice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "topic", "config", "group", "acl", "user", "schema", "node", "metadata" or "failure". Later versions may add kinds.
+	// "topic", "config", "group", "acl", "user", "schema", "node", "metadata", "typo" or "failure". Later versions may add
+	// kinds. A "typo" is a name in a new pattern that the source lacks, although it has a similar topic.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The name of the topic, group, user or subject, if the notice is about one.
 	Name    string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
@@ -1067,8 +1068,10 @@ func (*ListMirrorsRequest) Descriptor() ([]byte, []int) {
 
 // ListMirrorsResponse is the response of ListMirrors.
 type ListMirrorsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mirrors       []*Mirror              `protobuf:"bytes,1,rep,name=mirrors,proto3" json:"mirrors,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Mirrors []*Mirror              `protobuf:"bytes,1,rep,name=mirrors,proto3" json:"mirrors,omitempty"`
+	// True if the responding node could not catch up with the metadata group, so this response may be stale.
+	Outdated      bool `protobuf:"varint,2,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1108,6 +1111,13 @@ func (x *ListMirrorsResponse) GetMirrors() []*Mirror {
 		return x.Mirrors
 	}
 	return nil
+}
+
+func (x *ListMirrorsResponse) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
 }
 
 // GetMirrorRequest is the request of GetMirror.
@@ -2130,9 +2140,10 @@ const file_streamhouse_v1_mirror_proto_rawDesc = "" +
 	"\fadded_topics\x18\x02 \x03(\tR\vaddedTopics\x12%\n" +
 	"\x0edeleted_topics\x18\x03 \x03(\tR\rdeletedTopics\x126\n" +
 	"\anotices\x18\x04 \x03(\v2\x1c.streamhouse.v1.MirrorNoticeR\anotices\"\x14\n" +
-	"\x12ListMirrorsRequest\"G\n" +
+	"\x12ListMirrorsRequest\"c\n" +
 	"\x13ListMirrorsResponse\x120\n" +
-	"\amirrors\x18\x01 \x03(\v2\x16.streamhouse.v1.MirrorR\amirrors\"\x83\x01\n" +
+	"\amirrors\x18\x01 \x03(\v2\x16.streamhouse.v1.MirrorR\amirrors\x12\x1a\n" +
+	"\boutdated\x18\x02 \x01(\bR\boutdated\"\x83\x01\n" +
 	"\x10GetMirrorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12-\n" +
