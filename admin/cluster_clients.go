@@ -88,6 +88,9 @@ func (a *Cluster) clientRows(ctx context.Context, filter *streamhousev1.ListClie
 		}
 	})
 	byNode := make(map[string]*nodev1.ListClientRowsResponse, len(ids))
+	for _, id := range a.auth.Clients().RecentNodes(filter) {
+		byNode[id] = nil
+	}
 	for i, id := range ids {
 		byNode[id] = responses[i]
 	}

@@ -115,6 +115,16 @@ func (a *Authorizer) CountRequest(ctx context.Context, err error) (resolved bool
 	return resolved
 }
 
+// NameTopic lists a topic for the client of a successful request. A write or a read counts its topics itself.
+func NameTopic(ctx context.Context, topic string) {
+	if topic == "" {
+		return
+	}
+	if c, ok := ctx.Value(callKey{}).(*call); ok && !c.rules.OnDataPath() {
+		c.row.NameTopic(topic)
+	}
+}
+
 // OnDataPath reports whether the method writes records, reads them, or commits a consumer's progress.
 func (m Method) OnDataPath() bool {
 	return m.Commits || m.Quota == access.ProduceBytes || m.Quota == access.ConsumeBytes

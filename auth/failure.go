@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/clients"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -83,9 +84,13 @@ func FailureOf(ctx context.Context, err error, topic, group string) Failure {
 // CountFailure counts a failed request for its client, unless the failure is routine.
 func CountFailure(ctx context.Context, f Failure) {
 	if f.Kind != Routine {
-		c := callOf(ctx)
+		c, fault := callOf(ctx), f.Kind == Rejection && !f.Expected
+		// Many clients are denied when they log in or look up a topic, and so never get to write or read.
+		denied := f.Reason == reason.PermissionDenied.String() || f.Reason == reason.Unauthenticated.String()
+		unknownTopic := f.Reason == reason.TopicNotFound.String()
 		c.row.CountFailure(clients.Failure{
-			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: f.Kind == Rejection && !f.Expected,
+			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: fault,
+			Blocks: fault && (c.rules.OnDataPath() || denied || unknownTopic), Write: c.rules.Quota == access.ProduceBytes,
 			Unread: c.rules.OnDataPath() && f.Topic == "" && f.Group == "",
 		})
 	}

@@ -9,8 +9,8 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
-// ClientOrder is the order of a list of clients. The zero value puts the clients with findings first, and then those
-// with the most bytes per second.
+// ClientOrder is the order of a list of clients. The zero value puts the clients with findings first, then the
+// rejected ones, and then those with the most bytes per second.
 type ClientOrder string
 
 // The orders of a list of clients. All but ClientsByName put the highest figure first.
@@ -43,7 +43,7 @@ type ClientFilter struct {
 	Name, User, Host string
 	// Group is a consumer group or a queue that the client has used.
 	Group string
-	// Topic is a topic that the client has written, read, or failed to use. [ClientInfo.Topics] then has no other.
+	// Topic is a topic that the client has named in a request. [ClientInfo.Topics] then has no other.
 	Topic string
 	// Since adds the clients that have gone, if they were active within this time. By default, the list has the
 	// clients that are connected or were active in the last minute. A time above seven days counts as seven days.
@@ -60,7 +60,7 @@ type ClientList struct {
 	Clients []ClientInfo
 	// Total is the number of matching clients before the limit.
 	Total int
-	// MissingNodes lists the nodes that did not respond, or whose release does not count clients.
+	// MissingNodes lists the nodes that did not respond, were removed within the period, or do not count clients.
 	MissingNodes []string
 	// RestartedNodes lists the nodes that started within the requested period, and know nothing of the time before.
 	RestartedNodes []string
@@ -96,6 +96,9 @@ type ClientInfo struct {
 	LastError *ClientError
 	// Findings lists the mistakes that the client keeps making.
 	Findings []ClientFinding
+	// Rejected means that LastError has rejected a write, a read, a login or a permission, and that the client has not
+	// written or read that topic since.
+	Rejected bool
 }
 
 // ClientTotals counts what a client has done.
@@ -136,6 +139,10 @@ type ClientTopic struct {
 	WrittenBytes, ReadBytes int64
 	// LastWrite and LastRead are zero if the nodes know of none.
 	LastWrite, LastRead time.Time
+	// LastRequest is the last request that named the topic without writing or reading it, or zero.
+	LastRequest time.Time
+	// LastPredecessorUse is the last write or read of another topic that had this name, or zero.
+	LastPredecessorUse time.Time
 }
 
 // ClientError is a rejection of a client's request. It has no message, because that could name hidden resources.
@@ -191,6 +198,7 @@ func newClientInfo(c *streamhousev1.Client) ClientInfo {
 		Name: c.GetName(), User: c.GetUser(), Protocols: c.GetProtocols(), Software: c.GetSoftware(),
 		Hosts: c.GetHosts(), HostCount: int(c.GetHostCount()), Connections: int(c.GetConnections()), Nodes: c.GetNodes(),
 		FirstSeen: optionalTime(c.GetFirstSeenMs()), LastSeen: optionalTime(c.GetLastSeenMs()), Groups: c.GetGroups(),
+		Rejected: c.GetRejected(),
 		Totals: ClientTotals{
 			Requests: t.GetRequests(), Errors: t.GetErrors(),
 			WrittenBytes: t.GetWrittenBytes(), WrittenRecords: t.GetWrittenRecords(), WrittenBatches: t.GetWrittenBatches(),
@@ -209,6 +217,7 @@ func newClientInfo(c *streamhousev1.Client) ClientInfo {
 		out.Topics = append(out.Topics, ClientTopic{
 			Name: u.GetName(), WrittenBytes: u.GetWrittenBytes(), ReadBytes: u.GetReadBytes(),
 			LastWrite: optionalTime(u.GetLastWriteMs()), LastRead: optionalTime(u.GetLastReadMs()),
+			LastRequest: optionalTime(u.GetLastRequestMs()), LastPredecessorUse: optionalTime(u.GetLastPredecessorUseMs()),
 		})
 	}
 	if e := c.GetLastError(); e != nil {

@@ -282,6 +282,39 @@ func TestKafkaClientAppearsOnlyAsItsUser(t *testing.T) {
 	require.Equal(t, "UNAUTHENTICATED", n.clients()[clients.FailedLogins+"@"].GetLastError().GetReason())
 }
 
+func TestLookupCountsForItsTopic(t *testing.T) {
+	t.Parallel()
+	for protocol, lookUp := range map[string]func(n *node) error{
+		"kafka": func(n *node) error {
+			b, _ := n.kafkaBroker(t)
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("t")}}
+			_, err := b.Request(t.Context(), req)
+			return err
+		},
+		"grpc": func(n *node) error {
+			ctx, c := n.grpcClient(t)
+			_, err := c.GetTopic(ctx, &streamhousev1.GetTopicRequest{Name: "t"})
+			return err
+		},
+		"http": func(n *node) error {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, n.httpURL+"/api/v1/topics/t", nil)
+			require.NoError(t, err)
+			req.Header.Set(streamhousev1.ClientIDHeader, "app-7")
+			res, err := http.DefaultClient.Do(req)
+			require.NoError(t, err)
+			return res.Body.Close()
+		},
+	} {
+		n := startNode(t)
+		require.NoError(t, lookUp(n), protocol)
+		require.Eventually(t, func() bool {
+			topics := n.clients()["app-*@ANONYMOUS"].GetTopics()
+			return len(topics) == 1 && topics[0].GetLastRequestMs() > 0 && topics[0].GetLastReadMs() == 0
+		}, time.Minute, time.Millisecond, protocol)
+	}
+}
+
 func TestGoClientNamesItselfWithAnyClientID(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

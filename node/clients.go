@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/binary"
 
 	"github.com/streamhouse/streamhouse/internal/clients"
 )
@@ -16,7 +15,19 @@ func (n *Node) startClients(ctx context.Context, st *stack) error {
 			if !ok {
 				return clients.Topic{}, false
 			}
-			return clients.Topic{Name: t.Name, Incarnation: binary.BigEndian.Uint32(t.UUID[12:])}, true
+			return clients.Topic{Name: t.Name, ID: t.PartitionIDs[0]}, true
+		},
+		Nodes: func() (ids []string) {
+			for _, node := range n.metadata.View().Nodes() {
+				ids = append(ids, node.ID)
+			}
+			return ids
+		},
+		TopicName: func(id uint64) (string, bool) {
+			view := n.metadata.View()
+			name, _, _ := view.PartitionName(id)
+			_, stored := view.Partition(id)
+			return name, stored
 		},
 	})
 	st.push("clients", serve(ctx, "clients", n.fatal, n.clients.Run).stop)

@@ -91,7 +91,10 @@ func (l *requestLog) logFailure(ctx context.Context, method string, req any, err
 }
 
 // subjectOf returns the topic and the consumer group or queue that a request names. Either may be empty.
-func subjectOf(req any) (topic, group string) {
+func subjectOf(req any) (topic, group string) { return TopicOf(req), GroupOf(req) }
+
+// TopicOf returns the topic that a request names, or an empty string.
+func TopicOf(req any) (topic string) {
 	switch r := req.(type) {
 	case interface{ GetTopic() string }:
 		topic = r.GetTopic()
@@ -103,7 +106,7 @@ func subjectOf(req any) (topic, group string) {
 			topic = r.GetWrites()[0].GetTopic()
 		}
 	}
-	return topic, GroupOf(req)
+	return topic
 }
 
 // GroupOf returns the consumer group or the queue that a request names, or an empty string.

@@ -46,7 +46,7 @@ func clientFilterFlags(cmd *cobra.Command, filter *client.ClientFilter, sinceDef
 	f.StringVar(&filter.User, "user", "", "show only the clients of this `user`")
 	f.StringVar(&filter.Host, "host", "", "show only the clients at this IP `address`")
 	f.StringVar(&filter.Group, "group", "", "show only the clients that have used this consumer `group` or queue")
-	f.StringVar(&filter.Topic, "topic", "", "show only the clients that have written, read, or failed to use this `topic`")
+	f.StringVar(&filter.Topic, "topic", "", "show only the clients that have named this `topic` in a request")
 	f.Var(value[time.Duration]{&filter.Since, "duration", units.ParseDuration}, "since",
 		"add the clients that have gone, if they were active within this time (default "+sinceDefault+")")
 	f.Lookup("since").DefValue = "0"
@@ -81,13 +81,14 @@ func (a *app) clientList() *cobra.Command {
 		Short: "List clients with their rates and findings",
 		Long: `List the clients that are connected, or were active in the last minute. Rates are averages of
 that minute. A finding names a mistake that the client keeps making, and "client describe" has
-its remedy. Clients with findings come first, and then those with the most bytes per second.
+its remedy. "rejected" marks a client that has not succeeded since its last error. Clients with
+findings come first, then the rejected ones, and then those with the most bytes per second.
 
 With --topic, the table shows how much each client has written to that topic and read from it,
-and when. It then includes the clients of the last 24 hours.
+and when. OTHER USE is the last request that only named the topic, or the last use of an earlier
+topic with its name. The list then includes the clients of the last 24 hours.
 
---sort errors adds the reason and the topic of each client's last error. --sort producers and
---sort new_connections add the rate of new ones, whereas --sort connections ranks the open ones.
+--sort producers adds the rate of new producers. --sort connections ranks the open connections.
 All orders use the client's figures for all topics.`,
 		Example: `  streamhouse client list
   streamhouse client list --topic orders
@@ -127,15 +128,20 @@ All orders use the client's figures for all topics.`,
 
 func clientName(c client.ClientInfo) string { return groupNameText(c.Name) }
 
-// clientsTable has a row for each client. Its columns depend on the question that the filter implies.
+// clientsTable has a row for each client. Its columns depend on the question that the filter implies. Scripts select
+// the columns up to FINDING by their position.
 func (a *app) clientsTable(clients []client.ClientInfo, filter client.ClientFilter, now time.Time) *output.Rows {
 	rows := a.newTable("CLIENT", "USER", "HOSTS", "CONNS", "WRITE", "READ", "REQ/S", "ERRORS/S", "FINDING")
 	if filter.Topic != "" {
-		rows = a.newTable("CLIENT", "USER", "HOSTS", "CONNS", "BYTES WRITTEN", "LAST WRITE", "BYTES READ", "LAST READ", "FINDING")
+		rows = a.newTable("CLIENT", "USER", "HOSTS", "CONNS", "BYTES WRITTEN", "LAST WRITE", "BYTES READ", "LAST READ", "FINDING", "OTHER USE")
 	}
 	failsOnTopic := false
 	for _, c := range clients {
-		findings := a.style.Warn(strings.Join(mapStrings(c.Findings, func(f client.ClientFinding) string { return f.Kind }), ","))
+		marks := mapStrings(c.Findings, func(f client.ClientFinding) string { return f.Kind })
+		if c.Rejected && !slices.Contains(marks, "failing") {
+			marks = append(marks, "rejected")
+		}
+		findings := a.style.Warn(strings.Join(marks, ","))
 		if r := c.Rates; filter.Topic == "" {
 			rows.Add(c.Name, c.User, c.HostCount, c.Connections, optionalRate(r.WrittenBytes), optionalRate(r.ReadBytes),
 				perSecondText(r.Requests), perSecondText(r.Errors), findings)
@@ -143,11 +149,8 @@ func (a *app) clientsTable(clients []client.ClientInfo, filter client.ClientFilt
 		}
 		t := topicUse(c, filter.Topic)
 		rows.Add(c.Name, c.User, c.HostCount, c.Connections, usedBytes(t.WrittenBytes, t.LastWrite), agoText(t.LastWrite, now),
-			usedBytes(t.ReadBytes, t.LastRead), agoText(t.LastRead, now), findings)
-		// An old error is noise, unless it is the only reason why the client is listed.
-		if e := c.LastError; e != nil && e.Topic == filter.Topic {
-			failsOnTopic = failsOnTopic || now.Sub(e.Time) < time.Minute || t.LastWrite.IsZero() && t.LastRead.IsZero()
-		}
+			usedBytes(t.ReadBytes, t.LastRead), agoText(t.LastRead, now), findings, agoText(lastOtherUse(t), now))
+		failsOnTopic = failsOnTopic || c.LastError != nil && c.LastError.Topic == filter.Topic
 	}
 	addRate := func(title string, rate func(client.ClientRates) float64) {
 		if !slices.Contains(rows.Titles, title) {
@@ -157,17 +160,25 @@ func (a *app) clientsTable(clients []client.ClientInfo, filter client.ClientFilt
 	if filter.Order == client.ClientsByProducers {
 		addRate("NEW PRODUCERS/S", func(r client.ClientRates) float64 { return r.NewProducers })
 	}
-	if filter.Order == client.ClientsByNewConnections {
+	if filter.Topic == "" || filter.Order == client.ClientsByNewConnections {
 		addRate("NEW CONNS/S", func(r client.ClientRates) float64 { return r.NewConnections })
 	}
-	if filter.Order == client.ClientsByErrors || failsOnTopic {
+	if filter.Topic == "" || filter.Order == client.ClientsByErrors || failsOnTopic {
 		addRate("ERRORS/S", func(r client.ClientRates) float64 { return r.Errors })
 		rows.AddColumn("LAST ERROR", func(row int) string { return lastErrorText(clients[row].LastError, now) })
 	}
 	return rows
 }
 
-// topicUse returns the zero value if the client has neither written nor read the topic.
+// lastOtherUse returns when a client last named a topic or used its predecessor, or the zero time.
+func lastOtherUse(t client.ClientTopic) time.Time {
+	if t.LastRequest.After(t.LastPredecessorUse) {
+		return t.LastRequest
+	}
+	return t.LastPredecessorUse
+}
+
+// topicUse returns the zero value if the client has not used the topic.
 func topicUse(c client.ClientInfo, topic string) client.ClientTopic {
 	if i := slices.IndexFunc(c.Topics, func(t client.ClientTopic) bool { return t.Name == topic }); i >= 0 {
 		return c.Topics[i]

@@ -114,7 +114,11 @@ func (a *app) describeClient(c client.ClientInfo, now time.Time) []string {
 		lines = append(lines, fmt.Sprintf("%s since %s: %s", a.style.Warn(f.Kind), shortTime(f.Since), f.Detail), "  "+f.Remedy)
 	}
 	if e := c.LastError; e != nil {
-		lines = append(lines, "last error "+lastErrorText(e, now))
+		text := "last error " + lastErrorText(e, now)
+		if c.Rejected {
+			text = a.style.Warn("rejected") + ": " + text + ", and no success since"
+		}
+		lines = append(lines, text)
 		if e.Remedy != "" {
 			lines = append(lines, "  "+e.Remedy)
 		}
@@ -137,6 +141,12 @@ func (a *app) describeClient(c client.ClientInfo, now time.Time) []string {
 		}
 		if len(uses) == 0 {
 			uses = []string{"nothing written or read"}
+			if !t.LastRequest.IsZero() {
+				uses = append(uses, "last request "+agoText(t.LastRequest, now))
+			}
+		}
+		if !t.LastPredecessorUse.IsZero() {
+			uses = append(uses, "used an earlier topic with this name "+agoText(t.LastPredecessorUse, now))
 		}
 		lines = append(lines, "topic "+t.Name+": "+strings.Join(uses, "; "))
 	}

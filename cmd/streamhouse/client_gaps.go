@@ -21,7 +21,7 @@ func periodText(since time.Duration) string {
 // clientGaps returns a clause for each reason why the nodes may not know a client.
 func clientGaps(list client.ClientList, since time.Duration) (gaps []string) {
 	if nodes := list.MissingNodes; len(nodes) > 0 {
-		gaps = append(gaps, "the clients of "+describeNames("node", nodes)+" are missing (no response, or an older release)")
+		gaps = append(gaps, "the clients of "+describeNames("node", nodes)+" are missing (no response, removed, or an older release)")
 	}
 	if nodes := list.RestartedNodes; len(nodes) > 0 {
 		gaps = append(gaps, describeNames("node", nodes)+" started within "+periodText(since)+", so earlier activity there is unknown")

@@ -31,6 +31,7 @@ type (
 		Groups      []string            `json:"groups"`
 		LastError   *clientErrorJSON    `json:"last_error,omitempty"`
 		Findings    []clientFindingJSON `json:"findings"`
+		Rejected    bool                `json:"rejected"`
 	}
 	clientTotalsJSON struct {
 		Requests         int64   `json:"requests"`
@@ -57,11 +58,13 @@ type (
 		Throttled      float64 `json:"throttled"`
 	}
 	clientTopicJSON struct {
-		Name         string `json:"name"`
-		WrittenBytes int64  `json:"written_bytes"`
-		LastWrite    string `json:"last_write,omitempty"`
-		ReadBytes    int64  `json:"read_bytes"`
-		LastRead     string `json:"last_read,omitempty"`
+		Name               string `json:"name"`
+		WrittenBytes       int64  `json:"written_bytes"`
+		LastWrite          string `json:"last_write,omitempty"`
+		ReadBytes          int64  `json:"read_bytes"`
+		LastRead           string `json:"last_read,omitempty"`
+		LastRequest        string `json:"last_request,omitempty"`
+		LastPredecessorUse string `json:"last_predecessor_use,omitempty"`
 	}
 	clientErrorJSON struct {
 		Time   string `json:"time"`
@@ -95,7 +98,7 @@ func newClientJSON(c client.ClientInfo) clientJSON {
 		Name: c.Name, User: c.User, Protocols: append([]string{}, c.Protocols...), Software: append([]string{}, c.Software...),
 		Hosts: append([]string{}, c.Hosts...), HostCount: c.HostCount, Nodes: append([]string{}, c.Nodes...), Connections: c.Connections,
 		FirstSeen: optionalTime(c.FirstSeen), LastSeen: optionalTime(c.LastSeen), Rates: clientRatesJSON(c.Rates),
-		Topics: []clientTopicJSON{}, Groups: append([]string{}, c.Groups...), Findings: []clientFindingJSON{},
+		Topics: []clientTopicJSON{}, Groups: append([]string{}, c.Groups...), Findings: []clientFindingJSON{}, Rejected: c.Rejected,
 		Totals: clientTotalsJSON{
 			Requests: t.Requests, Errors: t.Errors, WrittenBytes: t.WrittenBytes, WrittenRecords: t.WrittenRecords,
 			WrittenBatches: t.WrittenBatches, ReadBytes: t.ReadBytes, ReadRecords: t.ReadRecords,
@@ -103,7 +106,10 @@ func newClientJSON(c client.ClientInfo) clientJSON {
 		},
 	}
 	for _, u := range c.Topics {
-		j.Topics = append(j.Topics, clientTopicJSON{u.Name, u.WrittenBytes, optionalTime(u.LastWrite), u.ReadBytes, optionalTime(u.LastRead)})
+		j.Topics = append(j.Topics, clientTopicJSON{
+			u.Name, u.WrittenBytes, optionalTime(u.LastWrite), u.ReadBytes, optionalTime(u.LastRead),
+			optionalTime(u.LastRequest), optionalTime(u.LastPredecessorUse),
+		})
 	}
 	if e := c.LastError; e != nil {
 		j.LastError = &clientErrorJSON{output.Time(e.Time), e.Reason, e.Topic, e.Group, e.Remedy}

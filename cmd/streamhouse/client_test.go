@@ -92,11 +92,13 @@ func TestClientOutput(t *testing.T) {
 	})
 }
 
-func TestClientsOfATopicShowOnlyErrorsThatMatter(t *testing.T) {
+func TestRejectedClientKeepsItsMarkAndItsError(t *testing.T) {
 	s := newShell(t)
-	for topics, shown := range map[string]bool{`topics {name: "t" last_read_ms: 2}`: false, `topics {name: "t"}`: true} {
-		s.serveClients(`clients {name: "a" last_error {time_ms: 1 reason: "NO_LEADER" topic: "t"} ` + topics + `}`)
-		require.Equal(t, shown, strings.Contains(s.line("client list --topic t").stdout, "NO_LEADER on topic t"), topics)
+	s.serveClients(`clients {
+		name: "a" rejected: true last_error {time_ms: 2 reason: "PERMISSION_DENIED" topic: "t"} topics {name: "t" last_write_ms: 1}
+	}`)
+	for _, line := range []string{"client list", "client list --topic t", "client describe a"} {
+		require.Regexp(t, "rejected.*PERMISSION_DENIED on topic t", s.line(line).stdout, line)
 	}
 }
 
@@ -153,7 +155,7 @@ func TestIncompleteListOfClientsIsNotEmpty(t *testing.T) {
 	require.Equal(t, "no matching client was active in the last 7d\n", s.line("client list --since 30d").stderr)
 	s.requireNotes(exitOK, "client list --topic ordrs", `topic "ordrs" does not exist; did you mean orders?`)
 	for response, note := range map[string]string{
-		`missing_nodes: ["n2", "n3"]`: "the clients of nodes n2 and n3 are missing (no response, or an older release)",
+		`missing_nodes: ["n2", "n3"]`: "the clients of nodes n2 and n3 are missing (no response, removed, or an older release)",
 		`restarted_nodes: "n1"`:       "node n1 started within the last 1h, so earlier activity there is unknown",
 		`overflowed_nodes: "n1"`:      "node n1 had too many clients, so some are missing or count as (other)",
 	} {
@@ -164,7 +166,7 @@ func TestIncompleteListOfClientsIsNotEmpty(t *testing.T) {
 		}
 	}
 	s.serveClients(`total: 9 missing_nodes: "n2" clients {name: "a"}`)
-	const missing = "the clients of node n2 are missing (no response, or an older release)"
+	const missing = "the clients of node n2 are missing (no response, removed, or an older release)"
 	s.requireNotes(exitOK, "client list --limit 1", missing, "the list has 1 of 9 clients; raise --limit or add a filter")
 	s.requireNotes(exitOK, "topic describe orders", missing,
 		"only 1 of the topic's 9 clients are shown; see streamhouse client list --topic orders")

@@ -100,9 +100,11 @@ func TestDeletionPromptNamesTheRecentUsers(t *testing.T) {
 		strings.ReplaceAll(exampleClients, "orders", "t"): `Topic t was written by checkout-\* \(user shop, \w+ ago\) and export \(user test, .*\.
 Topic t was read by checkout-\* \(user shop, \w+ ago\) and export \(user batch, .*\.`,
 		hostileClient + `missing_nodes: "n2"`: `Topic t was read by "a\\x1b\[2J\\nforged .*\nOther clients may use it too: the clients of node n2 .*`,
-		`restarted_nodes: "n1"`:               `No writer or reader of topic t is known, but there may be some: node n1 started .*`,
-		"":                                    `No writer or reader of topic t is known from the last 7d\.`,
-		older:                                 `It is unknown who uses topic t: the node runs a version that does not count clients.*`,
+		`restarted_nodes: "n1"`:               `It is unknown who uses topic t: node n1 started .*`,
+		`clients {name: "a" user: "u" topics {name: "t" last_predecessor_use_ms: 1}}`: `An earlier topic named t was used by a .*`,
+		`clients {name: "a" user: "u" topics {name: "t" last_request_ms: 1}}`:         `Topic t was named in requests by a .*`,
+		"":    `No writer or reader of topic t is known from the last 7d\.`,
+		older: `It is unknown who uses topic t: the node runs a version that does not count clients.*`,
 	} {
 		s := newShell(t, "t")
 		if response != older {

@@ -71,6 +71,21 @@ func topicUsers(clients []client.ClientInfo, topic string) (writers, readers []t
 	return writers, readers
 }
 
+// indirectUsers returns the clients that have neither written nor read a topic: those that have used an earlier topic with
+// its name, and those that have only named it. The latter omit this command, which has just looked the topic up.
+func indirectUsers(clients []client.ClientInfo, topic string) (earlier, naming []topicUser) {
+	for _, c := range clients {
+		switch t := topicUse(c, topic); {
+		case !t.LastWrite.IsZero() || !t.LastRead.IsZero():
+		case !t.LastPredecessorUse.IsZero():
+			earlier = append(earlier, topicUser{ClientInfo: c, last: t.LastPredecessorUse})
+		case !t.LastRequest.IsZero() && c.Name != clientID:
+			naming = append(naming, topicUser{ClientInfo: c, last: t.LastRequest})
+		}
+	}
+	return earlier, naming
+}
+
 // writeTopicClients prints the writers and readers of a topic. Each row starts with a word, so that a script does not
 // mistake it for a partition. Without such clients, it prints no table, and so makes no claim.
 func (a *app) writeTopicClients(list client.ClientList, topic string, now time.Time) error {
@@ -105,15 +120,18 @@ func describeRecentUsers(ctx context.Context, admin *client.Admin, topic string,
 		return []string{fmt.Sprintf("It is unknown who uses topic %s: %v", topic, err)}
 	}
 	var lines []string
-	add := func(verb string, users []topicUser) {
+	add := func(subject, verb string, users []topicUser) {
 		if len(users) > 0 {
 			names := mapStrings(users, func(u topicUser) string { return fmt.Sprintf("%s (user %s, %s)", u.Name, u.User, agoText(u.last, now)) })
-			lines = append(lines, fmt.Sprintf("Topic %s was %s by %s.", topic, verb, joinNames(names, len(names))))
+			lines = append(lines, fmt.Sprintf("%s %s was %s by %s.", subject, topic, verb, joinNames(names, len(names))))
 		}
 	}
 	writers, readers := topicUsers(list.Clients, topic)
-	add("written", writers)
-	add("read", readers)
+	earlier, naming := indirectUsers(list.Clients, topic)
+	add("Topic", "written", writers)
+	add("Topic", "read", readers)
+	add("An earlier topic named", "used", earlier)
+	add("Topic", "named in requests", naming)
 	gaps := clientGaps(list, clientRetention)
 	if list.Total > len(list.Clients) {
 		gaps = append(gaps, fmt.Sprintf("only %d of its %d clients were checked", len(list.Clients), list.Total))
@@ -122,8 +140,8 @@ func describeRecentUsers(ctx context.Context, admin *client.Admin, topic string,
 	case why != "" && len(lines) > 0:
 		return append(lines, "Other clients may use it too: "+why+".")
 	case why != "":
-		return []string{fmt.Sprintf("No writer or reader of topic %s is known, but there may be some: %s.", topic, why)}
-	case len(lines) == 0: // A topic that was restored from the trash has lost its clients, and no gap says so.
+		return []string{fmt.Sprintf("It is unknown who uses topic %s: %s.", topic, why)}
+	case len(lines) == 0:
 		return []string{fmt.Sprintf("No writer or reader of topic %s is known from %s.", topic, periodText(clientRetention))}
 	default:
 		return lines

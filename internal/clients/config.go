@@ -18,6 +18,11 @@ type Config struct {
 	// Topic returns the topic with the given name, or false if there is none. It must not block. If it is nil, every
 	// topic exists.
 	Topic func(name string) (Topic, bool)
+	// TopicName returns the current name of the topic with the given id, which is empty while the topic is in the trash.
+	// It returns false once the topic is permanently deleted. It must not block. If it is nil, no topic changes its name.
+	TopicName func(id uint64) (name string, stored bool)
+	// Nodes returns the ids of the cluster's nodes. It must not block.
+	Nodes func() []string
 	// FindingDelay is how long a condition must hold to start a finding, and be absent to end it. The default is three
 	// minutes.
 	FindingDelay time.Duration
@@ -32,8 +37,8 @@ type Config struct {
 type Topic struct {
 	// Name is the metadata's own string. The table shares it, so long names take none of the table's memory.
 	Name string
-	// Incarnation differs between two topics that had the same name.
-	Incarnation uint32
+	// ID differs between two topics that had the same name, and stays the same when a topic is restored.
+	ID uint64
 }
 
 func (c *Config) setDefaults() {

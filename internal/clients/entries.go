@@ -10,6 +10,8 @@ import (
 
 const (
 	maxTopicEntries = 50_000
+	// maxNamedTopicsPerRow is the number of entries up to which a row notes a topic that a request has only named.
+	maxNamedTopicsPerRow = 1000
 	// maxGroupBytes limits the memory of all group entries. Unlike a topic's name, a group's name is a copy.
 	maxGroupBytes   = 1 << 20
 	groupEntryBytes = 48
@@ -24,14 +26,26 @@ type use int
 const (
 	wrote use = iota
 	read
-	failed
+	named // by any other request, or by one that has failed
 )
 
+// topicEntry is a client's use of the topic with the id. Name is what the client has last called it. The entry outlasts
+// the topic's time in the trash, so a row can have several entries with one name, of which the first was used last.
 type topicEntry struct {
 	Topic
 
-	bytes  [failed]int64
-	lastMs [failed + 1]int64
+	bytes  [named]int64
+	lastMs [named + 1]int64
+}
+
+func (e *topicEntry) lastTransferMs() int64 { return max(e.lastMs[wrote], e.lastMs[read]) }
+
+// currentName is Config.TopicName for the topic of an entry.
+func (t *Table) currentName(e *topicEntry) (name string, stored bool) {
+	if t.cfg.TopicName == nil {
+		return e.Name, true
+	}
+	return t.cfg.TopicName(e.ID)
 }
 
 func (e *topicEntry) lastUseMs() int64 { return slices.Max(e.lastMs[:]) }
@@ -73,6 +87,9 @@ func searchTopic(entries []topicEntry, name string) (int, bool) {
 	for low < high {
 		switch i := (low + high) / 2; {
 		case entries[i].Name == name:
+			for i > 0 && entries[i-1].Name == name {
+				i--
+			}
 			return i, true
 		case entries[i].Name < name:
 			low = i + 1
@@ -83,30 +100,51 @@ func searchTopic(entries []topicEntry, name string) (int, bool) {
 	return low, false
 }
 
-func (r *Row) useTopicLocked(name string, u use, bytes int) {
+// useTopicLocked returns the topic's entry, or nil if it has none.
+func (r *Row) useTopicLocked(name string, u use, bytes int) *topicEntry {
 	t := r.table
 	i, found := searchTopic(r.topics, name)
-	if !found {
+	// Only one use in each tick pays for the lookup that notices a deletion or a replacement.
+	if !found || !t.clock.isCurrent(r.topics[i].lastMs[u]) {
 		topic, exists := t.cfg.Topic(name)
 		if !exists || name == "" {
-			return
+			return nil
 		}
-		if !t.topics.take(1) {
-			t.noteOverflow()
-			return
+		if !found || r.topics[i].ID != topic.ID {
+			if i, found = r.placeTopicLocked(topic, u); !found {
+				return nil
+			}
 		}
-		r.topics = insert(r.topics, i, topicEntry{Topic: topic})
+		t.clock.stamp(&r.topics[i].lastMs[u])
 	}
 	e := &r.topics[i]
-	if t.clock.stamp(&e.lastMs[u]) && found {
-		if topic, exists := t.cfg.Topic(name); exists && topic != e.Topic { // recreated since the last sample
-			*e = topicEntry{Topic: topic}
-			t.clock.stamp(&e.lastMs[u])
-		}
-	}
-	if u != failed {
+	if u != named {
 		e.bytes[u] += int64(bytes)
 	}
+	return e
+}
+
+// placeTopicLocked makes a topic's entry the first with its name, and returns its index. It returns false if there is
+// no capacity for the entry.
+func (r *Row) placeTopicLocked(topic Topic, u use) (int, bool) {
+	t, e, old := r.table, topicEntry{}, -1
+	for i := 0; t.cfg.TopicName != nil && i < len(r.topics) && old < 0; i++ {
+		if r.topics[i].ID == topic.ID {
+			old = i
+		}
+	}
+	switch {
+	case old >= 0: // the topic was restored
+		e = r.topics[old]
+		r.topics = slices.Delete(r.topics, old, old+1)
+	case u == named && (len(r.topics) >= maxNamedTopicsPerRow || t.topics.used.Load() >= t.topics.limit/2), !t.topics.take(1):
+		t.noteOverflow()
+		return 0, false
+	}
+	e.Topic = topic
+	i, _ := searchTopic(r.topics, topic.Name)
+	r.topics = insert(r.topics, i, e)
+	return i, true
 }
 
 func searchGroup(entries []groupEntry, name string) (int, bool) {
@@ -166,9 +204,10 @@ func (r *Row) removeGroupsLocked(del func(groupEntry) bool) {
 	})
 }
 
-// sweepEntries removes the entries of deleted topics, the expired entries, and the longest idle ones if capacity is
-// short.
+// sweepEntries removes the entries of permanently deleted topics, the expired entries, and the longest idle ones if
+// capacity is short.
 func (t *Table) sweepEntries(rows []*Row, now time.Time) {
+	t.evictMinorTopics(rows)
 	topicsUpTo := t.evictionTime(rows, now, t.topics.excess(), func(r *Row, add func(ms, cost int64)) {
 		for i := range r.topics {
 			add(r.topics[i].lastUseMs(), 1)
@@ -183,8 +222,8 @@ func (t *Table) sweepEntries(rows []*Row, now time.Time) {
 	for _, r := range rows {
 		r.mu.Lock()
 		r.removeTopicsLocked(func(e topicEntry) bool {
-			topic, exists := t.cfg.Topic(e.Name)
-			return !exists || topic != e.Topic || e.lastUseMs() <= topicsUpTo
+			_, stored := t.currentName(&e)
+			return !stored || e.lastUseMs() <= topicsUpTo
 		})
 		before := len(r.groups)
 		r.removeGroupsLocked(func(e groupEntry) bool {
@@ -194,6 +233,22 @@ func (t *Table) sweepEntries(rows []*Row, now time.Time) {
 			t.noteOverflow()
 		}
 		r.mu.Unlock()
+	}
+}
+
+// evictMinorTopics frees capacity for the writers and readers of live topics, at the expense of all other entries.
+func (t *Table) evictMinorTopics(rows []*Row) {
+	for i := 0; i < len(rows) && t.topics.excess() > 0; i++ {
+		rows[i].mu.Lock()
+		rows[i].removeTopicsLocked(func(e topicEntry) bool {
+			name, stored := t.currentName(&e)
+			minor := stored && (name == "" || e.lastTransferMs() == 0)
+			if minor {
+				t.noteOverflow()
+			}
+			return minor
+		})
+		rows[i].mu.Unlock()
 	}
 }
 

@@ -99,7 +99,7 @@ func TestEventsKeepNamesAsTextAndNameNoResource(t *testing.T) {
 		require.Len(t, f.timeline(), 30, "one client's event does not evict another's")
 		for _, e := range f.timeline() {
 			require.Contains(t, e.Message, `Client "\x1b[2J\n\x7bnodes}`)
-			require.Contains(t, e.Message, "on node n1: 100% of its requests fail.")
+			require.Contains(t, e.Message, "on node n1: 10 of its 10 requests within a minute failed (100%).")
 			require.NotContains(t, e.Message, "secret")
 		}
 	})
@@ -115,5 +115,19 @@ func TestListedFindingHasTheEvidenceOfAllNodes(t *testing.T) {
 		findings := list(&request{}, everything, f.Table, other.Table).GetClients()[0].GetFindings()
 		require.Len(t, findings, 1)
 		require.Equal(t, "it creates 1200 producers a minute", findings[0].GetDetail())
+	})
+}
+
+func TestFailingAgreesWithTheRequestsAndErrors(t *testing.T) {
+	withTable(t, Config{}, func(t *testing.T, f *fixture) {
+		f.eachSecond(4*time.Minute, func() {
+			repeat(2, f.row("app").CountRequest)
+			fail(f.row("app"), true)
+		})
+		c := f.only("app")
+		require.InDelta(t, 1.0/3, c.GetRates().GetErrors()/c.GetRates().GetRequests(), 0.001)
+		require.Regexp(t, `^\d+ of its \d+ requests within a minute failed \(33%\)$`, c.GetFindings()[0].GetDetail())
+		f.eachSecond(2*time.Minute, f.row("app").CountOperation)
+		require.Contains(t, f.only("app").GetFindings()[0].GetDetail(), ", as last measured on node n1")
 	})
 }

@@ -13,7 +13,7 @@ func (t *Table) List(filter *streamhousev1.ListClientsRequest) *nodev1.ListClien
 	t.sampleMu.Lock()
 	defer t.sampleMu.Unlock()
 	rows, now := t.allRows(), time.Now()
-	period := max(time.Duration(min(filter.GetSinceMs(), maxIdle.Milliseconds()))*time.Millisecond, rateWindow)
+	period := periodOf(filter)
 	overflowMs := t.overflowMs.Load()
 	res := &nodev1.ListClientRowsResponse{
 		Restarted:  now.Sub(t.started) < period,
@@ -37,6 +37,26 @@ func (t *Table) List(filter *streamhousev1.ListClientsRequest) *nodev1.ListClien
 	return res
 }
 
+func periodOf(filter *streamhousev1.ListClientsRequest) time.Duration {
+	return max(time.Duration(min(filter.GetSinceMs(), maxIdle.Milliseconds()))*time.Millisecond, rateWindow)
+}
+
+// RecentNodes returns the nodes that were in the cluster within the period of the filter. One that has been removed
+// since has taken its rows with it.
+func (t *Table) RecentNodes(filter *streamhousev1.ListClientsRequest) (ids []string) {
+	if t == nil {
+		return nil
+	}
+	t.sampleMu.Lock()
+	defer t.sampleMu.Unlock()
+	for id, ms := range t.nodesSeenMs {
+		if nowMs()-ms <= (periodOf(filter) + sampleInterval).Milliseconds() {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 func matches(filter, value string) bool { return filter == "" || filter == value }
 
 // protoLocked describes the row. The caller holds sampleMu too.
@@ -50,30 +70,47 @@ func (r *Row) protoLocked(filter *streamhousev1.ListClientsRequest, now time.Tim
 		row.Recent, row.WindowMs = a.counts[:], a.window.Milliseconds()
 	}
 	for i := range r.topics {
-		if e := &r.topics[i]; matches(filter.GetTopic(), e.Name) {
-			row.Topics = append(row.Topics, &streamhousev1.ClientTopic{
-				Name: e.Name, WrittenBytes: e.bytes[wrote], LastWriteMs: e.lastMs[wrote], ReadBytes: e.bytes[read], LastReadMs: e.lastMs[read],
-			})
-		}
+		row.Topics = r.table.appendUses(row.Topics, &r.topics[i], filter.GetTopic())
 	}
 	for _, e := range r.groups {
 		row.Groups = append(row.Groups, e.name)
 	}
 	if f := r.lastFailure; f != nil {
 		row.LastError = &streamhousev1.ClientError{TimeMs: f.timeMs, Reason: f.reason, Topic: f.topic, Group: f.group, Remedy: f.remedy}
-		row.LastErrorIsFault = f.fault
+		row.LastErrorIsFault, row.LastErrorBlocks, row.LastErrorIsWrite = f.fault, f.blocks, f.write
 	}
 	if all := r.table.conditions[r.identity()]; all != nil {
 		for i := range all {
 			// A row that was gone before the last evidence has no part in the finding.
 			if c, m := &all[i], &mistakes[i]; c.found && r.seenWithinLocked(time.UnixMilli(c.lastHeldMs), rateWindow) {
 				row.Findings = append(row.Findings, &streamhousev1.ClientFinding{
-					Kind: m.kind, SinceMs: c.sinceMs, Detail: m.describe(c), Remedy: m.remedy,
+					Kind: m.kind, SinceMs: c.sinceMs, Detail: m.describe(c.evidence), Remedy: m.remedy,
 				})
 			}
 		}
 	}
 	return row
+}
+
+// appendUses appends an entry under the current name of its topic. If another topic has taken the name that the client
+// used, it also appends the use of a predecessor, because the client's next request goes to that topic.
+func (t *Table) appendUses(uses []*streamhousev1.ClientTopic, e *topicEntry, filter string) []*streamhousev1.ClientTopic {
+	name, stored := t.currentName(e)
+	if name != e.Name && matches(filter, e.Name) {
+		switch _, taken := t.cfg.Topic(e.Name); {
+		case taken && e.lastTransferMs() > 0:
+			uses = append(uses, &streamhousev1.ClientTopic{Name: e.Name, LastPredecessorUseMs: e.lastTransferMs()})
+		case !taken && stored && name == "" && filter != "": // This node may have yet to learn of a restore.
+			name = e.Name
+		}
+	}
+	if name == "" || !matches(filter, name) {
+		return uses
+	}
+	return append(uses, &streamhousev1.ClientTopic{
+		Name: name, WrittenBytes: e.bytes[wrote], LastWriteMs: e.lastMs[wrote], ReadBytes: e.bytes[read], LastReadMs: e.lastMs[read],
+		LastRequestMs: e.lastMs[named],
+	})
 }
 
 // Heaviest returns the client with the most traffic on this node in the last minute. Both small requests and large ones

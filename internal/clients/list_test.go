@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,7 +37,9 @@ func TestClientIsTheSumOfItsRowsBeforeAnySample(t *testing.T) {
 				NewConnections: 1, NewProducers: 1, Throttled: 0.5,
 			},
 			Topics: []*streamhousev1.ClientTopic{
-				{Name: "orders", WrittenBytes: 200, LastWriteMs: last, ReadBytes: 100, LastReadMs: last}, {Name: "prices"},
+				{Name: "orders", WrittenBytes: 200, LastWriteMs: last, ReadBytes: 100, LastReadMs: last},
+				{Name: "prices", LastRequestMs: last},
+				{Name: "stock", LastRequestMs: last},
 			},
 			LastError: &streamhousev1.ClientError{TimeMs: last, Reason: "INVALID_FIELD", Topic: "prices", Remedy: remedyKey},
 		}}}
@@ -156,4 +159,21 @@ func TestEveryFailureHasARemedy(t *testing.T) {
 	require.Equal(t, remedyInvalid, remedyOf(Failure{Reason: "INVALID_FIELD", Field: "max_bytes"}))
 	require.Equal(t, remedyOutage, remedyOf(Failure{Reason: "CANCELED"}))
 	require.Equal(t, remedyUnknown, remedyOf(Failure{Reason: "OF_A_LATER_RELEASE"}))
+}
+
+func TestRemovedNodeIsRememberedForThePeriod(t *testing.T) {
+	var removed atomic.Bool
+	nodes := func() []string {
+		if removed.Load() {
+			return []string{"n1"}
+		}
+		return []string{"n1", "n2"}
+	}
+	withTable(t, Config{Nodes: nodes}, func(t *testing.T, f *fixture) {
+		advance(t, time.Minute)
+		removed.Store(true)
+		advance(t, time.Hour)
+		require.Equal(t, []string{"n1"}, f.RecentNodes(&request{}))
+		require.ElementsMatch(t, []string{"n1", "n2"}, f.RecentNodes(&request{SinceMs: 2 * time.Hour.Milliseconds()}))
+	})
 }

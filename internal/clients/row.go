@@ -63,6 +63,8 @@ type Failure struct {
 	Topic, Group string
 	// Fault is set if the client has caused the failure. An outage of the cluster is not its fault.
 	Fault bool
+	// Blocks is set for a fault that keeps the client from writing or reading, and Write if the request was a write.
+	Blocks, Write bool
 	// Unread is set if the request was rejected before the node knew its topic. It then keeps the topic and the group of a
 	// last error with the same reason.
 	Unread bool
@@ -72,7 +74,7 @@ type failure struct {
 	reason, remedy, topic string
 	group                 string // shares the memory of the row's entry, and goes with it
 	timeMs                int64
-	fault                 bool
+	fault, blocks, write  bool
 }
 
 // lock locks and returns the row that counts for r, and marks it as active.
@@ -181,6 +183,16 @@ func (r *Row) CountRead(topic string, bytes, records int) {
 	r.mu.Unlock()
 }
 
+// NameTopic records that a request has named a topic without writing or reading it. It ignores the empty name.
+func (r *Row) NameTopic(topic string) {
+	if r == nil || topic == "" {
+		return
+	}
+	r = r.lock()
+	r.useTopicLocked(topic, named, 0)
+	r.mu.Unlock()
+}
+
 // UseGroup records that the client has used a consumer group or a queue. It ignores the empty name.
 func (r *Row) UseGroup(group string) {
 	if r == nil || group == "" {
@@ -219,7 +231,11 @@ func (r *Row) CountFailure(f Failure) {
 	if f.Fault {
 		r.totals[faults]++
 	}
-	r.useTopicLocked(f.Topic, failed, 0)
+	if e := r.useTopicLocked(f.Topic, named, 0); e != nil && f.Blocks {
+		// A list must be able to tell whether a success came before or after the failure.
+		r.table.clock.expire(&e.lastMs[wrote])
+		r.table.clock.expire(&e.lastMs[read])
+	}
 	group := r.useGroupLocked(f.Group)
 	if r.lastFailure == nil {
 		r.lastFailure = new(failure)
@@ -232,6 +248,7 @@ func (r *Row) CountFailure(f Failure) {
 		f.Topic, group = last.topic, last.group
 	}
 	last.timeMs, last.fault, last.remedy, last.group = now, f.Fault, remedy, group
+	last.blocks, last.write = f.Blocks, f.Write
 	keepName(&last.reason, f.Reason)
 	keepName(&last.topic, f.Topic)
 }

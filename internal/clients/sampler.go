@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -138,6 +139,12 @@ func (t *Table) sample() {
 			t.removeLocked(r, expiredMs)
 			t.mu.Unlock()
 		}
+	}
+	if t.cfg.Nodes != nil {
+		for _, id := range t.cfg.Nodes() {
+			t.nodesSeenMs[id] = now.UnixMilli()
+		}
+		maps.DeleteFunc(t.nodesSeenMs, func(_ string, ms int64) bool { return ms <= expiredMs })
 	}
 	t.sweepEntries(rows, now)
 	t.evaluateLocked(activitiesLocked(rows, now), now)

@@ -66,7 +66,9 @@ func Sum(nodes map[string]*nodev1.ListClientRowsResponse, req *streamhousev1.Lis
 	}
 	for who, rows := range byClient {
 		if slices.ContainsFunc(rows, func(r nodeRow) bool { return r.GetCurrent() }) {
-			res.Clients = append(res.Clients, sumCounts(who, rows))
+			c := sumCounts(who, rows)
+			c.Rejected = isRejected(rows, req.GetTopic())
+			res.Clients = append(res.Clients, c)
 		}
 	}
 	slices.SortFunc(res.Clients, func(a, b *streamhousev1.Client) int {
@@ -113,15 +115,16 @@ func sumCounts(who identity, rows []nodeRow) *streamhousev1.Client {
 		a.add(&recent)
 		c.Connections += r.GetConnections()
 		c.FirstSeenMs, c.LastSeenMs = min(c.GetFirstSeenMs(), r.GetFirstSeenMs()), max(c.GetLastSeenMs(), r.GetLastSeenMs())
-		c.Findings = append(c.Findings, r.GetFindings()...)
+	}
+	for _, r := range rows {
+		for _, f := range r.GetFindings() {
+			c.Findings = append(c.Findings, restate(f, r.node, &a))
+		}
 	}
 	slices.SortStableFunc(c.Findings, func(a, b *streamhousev1.ClientFinding) int {
 		return cmp.Or(strings.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetSinceMs(), b.GetSinceMs()))
 	})
 	c.Findings = slices.CompactFunc(c.Findings, func(a, b *streamhousev1.ClientFinding) bool { return a.GetKind() == b.GetKind() })
-	for _, f := range c.GetFindings() {
-		restate(f, &a)
-	}
 	c.Totals = &streamhousev1.ClientTotals{
 		Requests: totals[requests], Errors: totals[failures], ReadBytes: totals[readBytes], ReadRecords: totals[readRecords],
 		WrittenBytes: totals[writtenBytes], WrittenRecords: totals[writtenRecords], WrittenBatches: totals[writtenBatches],
@@ -141,7 +144,7 @@ func compareBy(order streamhousev1.ClientOrder, a, b *streamhousev1.Client) int 
 	switch order {
 	case streamhousev1.ClientOrder_CLIENT_ORDER_UNSPECIFIED:
 		return cmp.Or(
-			cmp.Compare(min(len(a.GetFindings()), 1), min(len(b.GetFindings()), 1)),
+			cmp.Compare(urgency(a), urgency(b)),
 			cmp.Compare(x.GetWrittenBytes()+x.GetReadBytes(), y.GetWrittenBytes()+y.GetReadBytes()),
 		)
 	case streamhousev1.ClientOrder_CLIENT_ORDER_WRITE:
@@ -163,29 +166,60 @@ func compareBy(order streamhousev1.ClientOrder, a, b *streamhousev1.Client) int 
 	return 0
 }
 
+// urgency ranks a client with findings above a rejected one, and that above the others.
+func urgency(c *streamhousev1.Client) int {
+	switch {
+	case len(c.GetFindings()) > 0:
+		return 2
+	case c.GetRejected():
+		return 1
+	default:
+		return 0
+	}
+}
+
+// isRejected reports whether a client's last error has blocked it, and no success has followed. With a filter, the rows
+// lack the other topics, so it judges only an error on that topic.
+func isRejected(rows []nodeRow, filter string) bool {
+	failed := lastFailed(rows)
+	e := failed.GetLastError()
+	if !failed.GetLastErrorBlocks() || !matches(filter, e.GetTopic()) {
+		return false
+	}
+	succeeded := func(t *streamhousev1.ClientTopic) bool {
+		return matches(e.GetTopic(), t.GetName()) &&
+			(t.GetLastWriteMs() >= e.GetTimeMs() || !failed.GetLastErrorIsWrite() && t.GetLastReadMs() >= e.GetTimeMs())
+	}
+	return !slices.ContainsFunc(rows, func(r nodeRow) bool { return slices.ContainsFunc(r.GetTopics(), succeeded) })
+}
+
+// lastFailed returns the row with a client's last error, or nil.
+func lastFailed(rows []nodeRow) (failed *nodev1.ClientRow) {
+	for _, r := range rows {
+		if r.GetLastError() != nil && (failed == nil || errorRank(r.ClientRow) > errorRank(failed)) {
+			failed = r.ClientRow
+		}
+	}
+	return failed
+}
+
 // addDetails adds the lists and the last error. Only the current rows say where and what the client is, so that the
 // addresses and versions of earlier deployments do not pile up.
 func addDetails(c *streamhousev1.Client, rows []nodeRow, scope Scope) {
-	var (
-		topics []*streamhousev1.ClientTopic
-		failed *nodev1.ClientRow
-	)
+	var topics []*streamhousev1.ClientTopic
 	for _, r := range rows {
 		if r.GetCurrent() {
 			c.Nodes, c.Hosts = append(c.Nodes, r.node), append(c.Hosts, r.GetHost())
 			c.Protocols, c.Software = append(c.Protocols, r.GetProtocol()), append(c.Software, r.GetSoftware())
 		}
 		topics, c.Groups = append(topics, r.GetTopics()...), append(c.Groups, r.GetGroups()...)
-		if r.GetLastError() != nil && (failed == nil || errorRank(r.ClientRow) > errorRank(failed)) {
-			failed = r.ClientRow
-		}
 	}
 	c.Nodes, c.Hosts, c.Protocols, c.Software = sortedSet(c.Nodes), sortedSet(c.Hosts), sortedSet(c.Protocols), sortedSet(c.Software)
 	c.HostCount = int32(len(c.GetHosts())) //nolint:gosec // each node has a few thousand rows
 	c.Hosts = c.GetHosts()[:min(c.GetHostCount(), maxListedHosts)]
 	c.Groups = slices.DeleteFunc(sortedSet(c.Groups), func(name string) bool { return !scope.Group(name) })
 	c.Topics = slices.DeleteFunc(sumTopics(topics), func(t *streamhousev1.ClientTopic) bool { return !scope.Topic(t.GetName()) })
-	if e := failed.GetLastError(); e != nil {
+	if e := lastFailed(rows).GetLastError(); e != nil {
 		c.LastError = &streamhousev1.ClientError{TimeMs: e.GetTimeMs(), Reason: e.GetReason(), Remedy: e.GetRemedy()}
 		if scope.Topic(e.GetTopic()) {
 			c.LastError.Topic = e.GetTopic()
@@ -215,6 +249,8 @@ func sumTopics(entries []*streamhousev1.ClientTopic) (sums []*streamhousev1.Clie
 		}
 		sum.WrittenBytes, sum.LastWriteMs = sum.GetWrittenBytes()+e.GetWrittenBytes(), max(sum.GetLastWriteMs(), e.GetLastWriteMs())
 		sum.ReadBytes, sum.LastReadMs = sum.GetReadBytes()+e.GetReadBytes(), max(sum.GetLastReadMs(), e.GetLastReadMs())
+		sum.LastRequestMs = max(sum.GetLastRequestMs(), e.GetLastRequestMs())
+		sum.LastPredecessorUseMs = max(sum.GetLastPredecessorUseMs(), e.GetLastPredecessorUseMs())
 	}
 	return sums
 }

@@ -43,6 +43,8 @@ type Table struct {
 	sampleTimes sampleTimes
 	conditions  map[identity]*conditions
 	series      map[identity]*exportedCounts
+	// nodesSeenMs holds the last sample at which each node was in the cluster.
+	nodesSeenMs map[string]int64
 }
 
 // identity is what the rows of one client have in common.
@@ -65,7 +67,7 @@ func New(cfg Config) *Table {
 	t := &Table{
 		cfg: cfg, started: time.Now(), topics: budget{limit: maxTopicEntries}, groups: budget{limit: maxGroupBytes},
 		rows: make(map[string]*Row), origins: make(map[origin]*pool),
-		conditions: make(map[identity]*conditions), series: make(map[identity]*exportedCounts),
+		conditions: make(map[identity]*conditions), series: make(map[identity]*exportedCounts), nodesSeenMs: make(map[string]int64),
 	}
 	for i := range t.sampleTimes {
 		t.sampleTimes[i] = t.started

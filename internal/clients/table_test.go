@@ -18,6 +18,7 @@ func useEveryMethod(r *Row) {
 	r.CountProducer()
 	r.CountWrite("orders", 100, 3, 2)
 	r.CountRead("orders", 50, 4)
+	r.NameTopic("stock")
 	r.UseGroup("billing")
 	r.CountThrottle(time.Second)
 	r.CountFailure(Failure{Reason: "INVALID_FIELD", Field: "records.key", Topic: "prices", Fault: true})
@@ -153,7 +154,7 @@ func TestIdleRowsAndEntriesExpire(t *testing.T) {
 		f.row("connected").Attach()
 		advance(t, maxIdle-time.Second)
 		f.sample()
-		require.Len(t, f.only("gone").GetTopics(), 2)
+		require.Len(t, f.only("gone").GetTopics(), 3)
 		advance(t, time.Second)
 		f.sample()
 		require.Len(t, f.rows, 1)
@@ -161,39 +162,6 @@ func TestIdleRowsAndEntriesExpire(t *testing.T) {
 		require.Empty(t, f.only("connected").GetGroups())
 		require.Zero(t, f.topics.used.Load())
 		require.Zero(t, f.groups.used.Load())
-	})
-}
-
-func TestEntriesFollowTheirTopic(t *testing.T) {
-	var topics sync.Map
-	cfg := Config{Topic: func(name string) (Topic, bool) {
-		stored, _ := topics.Load(name)
-		incarnation, ok := stored.(uint32)
-		return Topic{name, incarnation}, ok
-	}}
-	withTable(t, cfg, func(t *testing.T, f *fixture) {
-		for _, name := range []string{"deleted", "recreated", "rewritten", "stays"} {
-			topics.Store(name, uint32(1))
-			f.row("app").CountWrite(name, 10, 1, 1)
-		}
-		f.row("app").CountFailure(Failure{Reason: "TOPIC_NOT_FOUND", Topic: "typo"})
-		require.EqualValues(t, 4, f.topics.used.Load())
-		require.Len(t, list(&request{Topic: "typo"}, everything, f.Table).GetClients(), 1)
-
-		advance(t, time.Second)
-		topics.Delete("deleted")
-		topics.Store("recreated", uint32(2))
-		topics.Store("rewritten", uint32(2))
-		f.row("app").CountWrite("rewritten", 7, 1, 1)
-		advance(t, sampleInterval)
-		entries := f.only("app").GetTopics()
-		require.Equal(t, []string{"rewritten", "stays"}, namesOf(entries))
-		require.EqualValues(t, 7, entries[0].GetWrittenBytes())
-
-		topics.Store("deleted", uint32(1)) // restored from the trash
-		f.row("app").CountRead("deleted", 1, 1)
-		require.Len(t, f.only("app").GetTopics(), 3)
-		require.EqualValues(t, 3, f.topics.used.Load())
 	})
 }
 

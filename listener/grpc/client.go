@@ -40,8 +40,9 @@ func (a *admission) count(ctx context.Context, err error) {
 	}
 }
 
-// useGroup lists a group for a client that has read, committed or sent a heartbeat in it.
-func useGroup(ctx context.Context, method string, req any) {
+// noteNames lists the topic of an RPC for its client, and a group in which it has read, committed or sent a heartbeat.
+func noteNames(ctx context.Context, method string, req any) {
+	auth.NameTopic(ctx, grpcserver.TopicOf(req))
 	if isConsumer(method) || method == streamhousev1.StreamHouseService_GroupHeartbeat_FullMethodName {
 		auth.ClientRow(ctx).UseGroup(grpcserver.GroupOf(req))
 	}

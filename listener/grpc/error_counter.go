@@ -28,12 +28,12 @@ type countedError struct{ error }
 // Unwrap returns the wrapped error.
 func (c countedError) Unwrap() error { return c.error }
 
-// unary is a grpc.UnaryServerInterceptor. It also notes the group of a successful RPC, because another interceptor
+// unary is a grpc.UnaryServerInterceptor. It also notes the names in a successful RPC, because another interceptor
 // would cost every RPC an allocation and a deeper stack.
 func (c *errorCounter) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	res, err := handler(ctx, req)
 	if err == nil {
-		useGroup(ctx, info.FullMethod, req)
+		noteNames(ctx, info.FullMethod, req)
 	} else if producerMethods[info.FullMethod] || isConsumer(info.FullMethod) {
 		c.count(info.FullMethod, req, grpcserver.FromStatus(err, true)) // the guard has already converted err to a status
 		err = countedError{err}

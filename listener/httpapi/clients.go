@@ -12,7 +12,7 @@ import (
 type ClientList struct {
 	Clients         []Client `json:"clients" doc:"The matching clients, in the requested order."`
 	Total           int32    `json:"total" doc:"The number of matching clients before the limit."`
-	MissingNodes    []string `json:"missing_nodes" doc:"The nodes that did not respond, or whose release does not count clients."`
+	MissingNodes    []string `json:"missing_nodes" doc:"The nodes that did not respond, were removed within the requested period, or whose release does not count clients."`
 	RestartedNodes  []string `json:"restarted_nodes" doc:"The nodes that started within the requested period, and know nothing of the time before."`
 	OverflowedNodes []string `json:"overflowed_nodes" doc:"The nodes that evicted clients, or counted some as (other), within the requested period."`
 }
@@ -35,6 +35,7 @@ type Client struct {
 	Groups      []string        `json:"groups" doc:"The consumer groups and queues that the client has used, and that the caller may describe."`
 	LastError   *ClientError    `json:"last_error,omitzero" doc:"The last rejection. It is absent if no request of the client has failed."`
 	Findings    []ClientFinding `json:"findings" doc:"The mistakes that the client keeps making."`
+	Rejected    bool            `json:"rejected" doc:"Whether last_error has rejected a write, a read, a login or a permission, and the client has not written or read that topic since."`
 }
 
 // ClientTotals counts what a client has done.
@@ -67,11 +68,13 @@ type ClientRates struct {
 
 // ClientTopic is a client's use of one topic.
 type ClientTopic struct {
-	Name         string `json:"name" example:"orders" doc:"The topic's name."`
-	WrittenBytes int64  `json:"written_bytes" doc:"The bytes that the client has written to the topic."`
-	LastWriteMs  int64  `json:"last_write_ms,omitzero" doc:"The time of the last write. It is absent if the nodes know of none."`
-	ReadBytes    int64  `json:"read_bytes" doc:"The bytes that the client has read from the topic."`
-	LastReadMs   int64  `json:"last_read_ms,omitzero" doc:"The time of the last read. It is absent if the nodes know of none."`
+	Name                 string `json:"name" example:"orders" doc:"The topic's name."`
+	WrittenBytes         int64  `json:"written_bytes" doc:"The bytes that the client has written to the topic."`
+	LastWriteMs          int64  `json:"last_write_ms,omitzero" doc:"The time of the last write. It is absent if the nodes know of none."`
+	ReadBytes            int64  `json:"read_bytes" doc:"The bytes that the client has read from the topic."`
+	LastReadMs           int64  `json:"last_read_ms,omitzero" doc:"The time of the last read. It is absent if the nodes know of none."`
+	LastRequestMs        int64  `json:"last_request_ms,omitzero" doc:"The time of the last request that named the topic without writing or reading it, such as a lookup or a rejected write."`
+	LastPredecessorUseMs int64  `json:"last_predecessor_use_ms,omitzero" doc:"The time of the last write or read of another topic that had this name, before it was deleted or replaced."`
 }
 
 // ClientError is a rejection of a client's request. It has no message, because that could name hidden resources.
@@ -87,7 +90,7 @@ type ClientError struct {
 type ClientFinding struct {
 	Kind    string `json:"kind" enum:"producer_churn,connection_churn,failing,throttled" doc:"The mistake. Later versions may add kinds."`
 	SinceMs int64  `json:"since_ms" doc:"When the finding started."`
-	Detail  string `json:"detail" example:"100% of its requests fail" doc:"The evidence, as a clause."`
+	Detail  string `json:"detail" example:"it opens 480 connections a minute" doc:"The evidence, as a clause."`
 	Remedy  string `json:"remedy" doc:"What to do about it. The wording may change between versions."`
 }
 
@@ -96,9 +99,9 @@ type listClientsInput struct {
 	User    string `query:"user" doc:"Selects the clients of this user."`
 	Host    string `query:"host" doc:"Selects the clients at this IP address."`
 	Group   string `query:"group" doc:"Selects the clients that have used this consumer group or queue."`
-	Topic   string `query:"topic" doc:"Selects the clients that have written, read, or failed to use this topic. They then list no other topic."`
+	Topic   string `query:"topic" doc:"Selects the clients that have named this topic in a request. They then list no other topic."`
 	SinceMs int64  `query:"since_ms" minimum:"0" doc:"Adds the clients that have gone, if they were active within this time. By default, the list has those that are connected or were active in the last minute. The nodes remember seven days, so a longer time counts as that."`
-	Sort    string `query:"sort" enum:"name,write,read,requests,errors,producers,connections,new_connections" doc:"The order: ascending by name, or descending by a rate or by the open connections. By default, clients with findings come first, and then those with the most bytes per second."`
+	Sort    string `query:"sort" enum:"name,write,read,requests,errors,producers,connections,new_connections" doc:"The order: ascending by name, or descending by a rate or by the open connections. By default, clients with findings come first, then the rejected ones, and then those with the most bytes per second."`
 	Limit   int32  `query:"limit" minimum:"1" maximum:"10000" default:"100" doc:"The maximum number of clients."`
 }
 
@@ -132,6 +135,7 @@ func newClient(c *streamhousev1.Client) Client {
 	out := Client{
 		Name: c.Name, User: c.User, Protocols: c.Protocols, Software: c.Software, Hosts: c.Hosts, HostCount: c.HostCount,
 		Nodes: c.Nodes, Connections: c.Connections, FirstSeenMs: c.FirstSeenMs, LastSeenMs: c.LastSeenMs, Groups: c.Groups,
+		Rejected: c.Rejected,
 		Totals: ClientTotals{
 			Requests: t.GetRequests(), Errors: t.GetErrors(),
 			WrittenBytes: t.GetWrittenBytes(), WrittenRecords: t.GetWrittenRecords(), WrittenBatches: t.GetWrittenBatches(),
@@ -148,6 +152,7 @@ func newClient(c *streamhousev1.Client) Client {
 	for _, u := range c.Topics {
 		out.Topics = append(out.Topics, ClientTopic{
 			Name: u.Name, WrittenBytes: u.WrittenBytes, LastWriteMs: u.LastWriteMs, ReadBytes: u.ReadBytes, LastReadMs: u.LastReadMs,
+			LastRequestMs: u.LastRequestMs, LastPredecessorUseMs: u.LastPredecessorUseMs,
 		})
 	}
 	if e := c.LastError; e != nil {

@@ -52,6 +52,7 @@ func (x *exchange) report(ctx context.Context, took time.Duration, err error) {
 		return attrs
 	}
 	if err == nil {
+		auth.NameTopic(ctx, topic)
 		if group != "" && auth.Methods[x.route.method()].OnDataPath() {
 			auth.ClientRow(ctx).UseGroup(group)
 		}

@@ -17,6 +17,8 @@ const (
 	softwareEntryBytes    = 160
 	// maxSoftwareBytes limits the name and the version that a connection keeps. Each may be as large as a request.
 	maxSoftwareBytes = 120
+	// maxNamedTopics limits the topics of a request that counts for each of them. A tool that surveys the cluster names more.
+	maxNamedTopics = 100
 )
 
 // connClient caches the row in which the requests of a connection count. Only the reader uses it.
@@ -55,6 +57,34 @@ func (c *requestContext) count(ctx context.Context) {
 	}
 	auth.SetClient(ctx, client.Client, client.row)
 	c.rules.Count(client.row)
+}
+
+// nameTopics lists the topics that a request has looked up for its client.
+func (c *requestContext) nameTopics(ctx context.Context) {
+	switch r := c.req.(type) {
+	case *kmsg.MetadataRequest:
+		nameEach(ctx, r.Topics, func(t *kmsg.MetadataRequestTopic) string { return c.topicName(stringOrEmpty(t.Topic), t.TopicID) })
+	case *kmsg.ListOffsetsRequest:
+		nameEach(ctx, r.Topics, func(t *kmsg.ListOffsetsRequestTopic) string { return t.Topic })
+	case *kmsg.DescribeTopicPartitionsRequest:
+		nameEach(ctx, r.Topics, func(t *kmsg.DescribeTopicPartitionsRequestTopic) string { return t.Topic })
+	case *kmsg.DescribeConfigsRequest:
+		nameEach(ctx, r.Resources, func(t *kmsg.DescribeConfigsRequestResource) string {
+			if t.ResourceType != kmsg.ConfigResourceTypeTopic {
+				return ""
+			}
+			return t.ResourceName
+		})
+	}
+}
+
+func nameEach[T any](ctx context.Context, topics []T, name func(*T) string) {
+	if len(topics) > maxNamedTopics {
+		return
+	}
+	for i := range topics {
+		auth.NameTopic(ctx, name(&topics[i]))
+	}
 }
 
 // countHandshake counts the requests of the handshake if the latest one has completed it, or has failed.

@@ -149,6 +149,9 @@ func (c *requestContext) report(ctx context.Context, res kmsg.Response) {
 	if member && f.Kind <= auth.Routine {
 		auth.ClientRow(ctx).UseGroup(group)
 	}
+	if f.Kind <= auth.Routine {
+		c.nameTopics(ctx)
+	}
 	if f.code == 0 {
 		if !c.started.IsZero() {
 			c.logSuccess(ctx, res, group)

@@ -61,6 +61,7 @@ const topicColumns: Column<ClientTopic>[] = [
   { title: "Last write", kind: "number", secondary: true, cell: (t) => lastTime(t.last_write_ms) },
   { title: "Read", kind: "number", cell: (t) => bytes(t.read_bytes) },
   { title: "Last read", kind: "number", secondary: true, cell: (t) => lastTime(t.last_read_ms) },
+  { title: "Last other request", kind: "number", secondary: true, cell: (t) => lastTime(t.last_request_ms) },
 ];
 
 function Content({ client: c }: { client: Client }): VNode {
@@ -97,6 +98,9 @@ function Content({ client: c }: { client: Client }): VNode {
           </Stat>
         </Stats>
       </div>
+      <p class="muted small">
+        Rates and findings cover one minute. Totals count since <Time ms={c.first_seen_ms} />.
+      </p>
       {c.last_error && <LastError error={c.last_error} />}
       <Identity client={c} />
       {c.topics.length > 0 && (

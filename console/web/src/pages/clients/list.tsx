@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import type { Client } from "../../api/schema";
+import type { Client, ClientError } from "../../api/schema";
 import { oneOf } from "../../components/form";
 import { Card, Page } from "../../components/layout";
 import { Empty, Loaded, Unchecked } from "../../components/states";
@@ -24,24 +24,52 @@ import {
 } from "./states";
 
 const filters = { name: "Client", user: "User", host: "Host", topic: "Topic", group: "Group" };
-const orders = { findings: 0, name: 0, connections: 0, write: 0, read: 0, requests: 0, errors: 0, producers: 0 };
+const orders = {
+  findings: 0,
+  name: 0,
+  connections: 0,
+  write: 0,
+  read: 0,
+  requests: 0,
+  errors: 0,
+  producers: 0,
+  new_connections: 0,
+};
 
 function rate(title: string, sort: keyof typeof orders, cell: (c: Client) => string): Column<Client> {
-  return { title, sort, cell, kind: "number", secondary: sort !== "requests" && sort !== "errors" };
+  return { title, sort, cell, kind: "number", secondary: sort !== "errors" };
 }
 
 const columns: Column<Client>[] = [
   { title: "Client", sort: "name", cell: (c) => <ClientLink client={c} /> },
-  { title: "Findings", sort: "findings", secondary: true, cell: (c) => <FindingBadges client={c} /> },
+  { title: "Findings", sort: "findings", cell: (c) => <FindingBadges client={c} /> },
   { title: "User", secondary: true, cell: (c) => <Text>{c.user}</Text> },
   { title: "Hosts", secondary: true, cell: (c) => <Hosts client={c} /> },
-  rate("Connections", "connections", (c) => count(c.connections)),
+  rate("Conns", "connections", (c) => count(c.connections)),
+  rate("New conns/s", "new_connections", (c) => approximate(c.rates.new_connections)),
   rate("Write", "write", (c) => bytesPerSecond(c.rates.written_bytes)),
   rate("Read", "read", (c) => bytesPerSecond(c.rates.read_bytes)),
   rate("Requests/s", "requests", (c) => approximate(c.rates.requests)),
   rate("Errors/s", "errors", (c) => approximate(c.rates.errors)),
   rate("Producers/s", "producers", (c) => approximate(c.rates.new_producers)),
+  { title: "Last error", secondary: true, cell: (c) => c.last_error && <LastError error={c.last_error} /> },
 ];
+
+function LastError({ error: e }: { error: ClientError }): VNode {
+  return (
+    <div class="small last-error">
+      <code>{e.reason}</code>
+      <div class="muted">
+        {e.topic && (
+          <>
+            <Text>{e.topic}</Text>,{" "}
+          </>
+        )}
+        <Time ms={e.time_ms} />
+      </div>
+    </div>
+  );
+}
 
 const lastActive: Column<Client> = {
   title: "Last active",
@@ -122,7 +150,8 @@ function Clients({ query }: { query: URLSearchParams }): VNode {
         </Loaded>
       </div>
       <p class="muted small">
-        Rates are averages of the last minute, summed over all nodes. In a name, * stands for a number or a UUID.
+        Rates are averages of the last minute, summed over all nodes. In a name, * stands for a number or a UUID. Conns
+        are connections. A rejected client has not succeeded since its last error.
       </p>
     </>
   );

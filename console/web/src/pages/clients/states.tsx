@@ -67,6 +67,7 @@ export function FindingBadges({ client }: { client: Client }): VNode {
           <Badge tone="warning">{f.kind}</Badge>{" "}
         </span>
       ))}
+      {client.rejected && !client.findings.some((f) => f.kind === "failing") && <Badge tone="warning">rejected</Badge>}
     </>
   );
 }
@@ -105,7 +106,7 @@ export function Finding({ finding: f, client }: { finding: ClientFinding; client
 /** gaps returns a sentence for each reason why a list may lack clients. */
 export function gaps(l: ClientList): string[] {
   const causes: [nodes: string[], cause: string][] = [
-    [l.missing_nodes, "did not respond, or cannot count clients"],
+    [l.missing_nodes, "did not respond, left the cluster, or cannot count clients"],
     [l.restarted_nodes, "started within this period, so earlier clients are unknown"],
     [l.overflowed_nodes, "had too many clients, so some were evicted or are listed as (other)"],
   ];

@@ -44,6 +44,26 @@ function usesOf(list: ClientList, access: "write" | "read"): Use[] {
     .filter((use) => use.lastMs > 0);
 }
 
+/** OtherUse is a client that has neither written nor read a topic, but depends on its name. */
+interface OtherUse {
+  client: Client;
+  verb: "used an earlier topic with this name" | "named it in a request";
+  lastMs: number;
+}
+
+/** otherUsesOf omits the requests of the console and the command line, which name every topic that they show. */
+function otherUsesOf(list: ClientList): OtherUse[] {
+  return list.clients.flatMap((client) =>
+    client.topics.flatMap((t): OtherUse[] => {
+      if (t.last_write_ms || t.last_read_ms) return [];
+      if (t.last_predecessor_use_ms)
+        return [{ client, verb: "used an earlier topic with this name", lastMs: t.last_predecessor_use_ms }];
+      if (!t.last_request_ms || [consoleClientId, "streamhouse-cli"].includes(client.name)) return [];
+      return [{ client, verb: "named it in a request", lastMs: t.last_request_ms }];
+    }),
+  );
+}
+
 const identity: Column<{ client: Client }>[] = [
   {
     title: "Client",
@@ -78,6 +98,7 @@ export function TopicClients({ topic, query }: { topic: string; query: URLSearch
             <Gaps list={list} />
             <Uses title="Writers" access="write" list={list} />
             <Uses title="Readers" access="read" list={list} />
+            <OtherUses list={list} />
             <Failures topic={topic} list={list} />
             <Omitted list={list} />
           </>
@@ -101,6 +122,21 @@ function Uses({ title, access, list }: { title: string; access: "write" | "read"
       ) : (
         <Empty title={`No ${title.toLowerCase()} are known in this period`} />
       )}
+    </Card>
+  );
+}
+
+function OtherUses({ list }: { list: ClientList }): VNode | null {
+  const uses = otherUsesOf(list).toSorted((a, b) => b.lastMs - a.lastMs);
+  if (uses.length === 0) return null;
+  const columns: Column<OtherUse>[] = [
+    ...identity,
+    { title: "Use", cell: (u) => u.verb },
+    { title: "Time", kind: "number", cell: (u) => <Time ms={u.lastMs} /> },
+  ];
+  return (
+    <Card title="Other clients">
+      <Table label="Other clients" columns={columns} rows={uses} rowKey={rowKey} initialRows={20} />
     </Card>
   );
 }
@@ -133,26 +169,35 @@ export function RecentUsers({ topic }: { topic: string }): VNode {
   if (!list) {
     const cause = error?.reason === "PERMISSION_DENIED" ? "you may not describe the cluster" : error?.message;
     return (
-      <p class="notice neutral">
+      <p class={`notice ${cause ? "warning" : "neutral"}`}>
         <Text>{cause ? `The topic's recent users are unknown: ${cause}.` : "Checking who has used the topic…"}</Text>
       </p>
     );
   }
   // The topic's page has just read its records, which is no reason for a warning.
-  const reads = usesOf(list, "read").filter(({ client: c }) => c.name !== consoleClientId || c.user !== viewer);
+  const isOther = ({ client: c }: { client: Client }): boolean => c.name !== consoleClientId || c.user !== viewer;
+  const reads = usesOf(list, "read").filter(isOther);
   const uses = [
     ...usesOf(list, "write").map((use) => ({ ...use, verb: "wrote" })),
     ...reads.map((use) => ({ ...use, verb: "read" })),
-  ].toSorted((a, b) => b.lastMs - a.lastMs);
+  ]
+    .toSorted((a, b) => b.lastMs - a.lastMs)
+    .concat(
+      otherUsesOf(list)
+        .filter(isOther)
+        .map((use) => ({ ...use, bytes: 0 })),
+    );
   const users = uses.filter((use, i) => uses.findIndex((u) => u.client === use.client) === i);
   const causes = gaps(list);
   if (list.total > list.clients.length) causes.push(`Only ${list.clients.length} clients were checked.`);
   return (
-    <div class={`notice recent-users ${users.length > 0 ? "warning" : "neutral"}`}>
+    <div class={`notice recent-users ${users.length + causes.length > 0 ? "warning" : "neutral"}`}>
       <p>
         {users.length > 0
           ? `${plural(users.length, "client has", "clients have")} used the topic recently:`
-          : `No client is known to have used the topic ${phrase}.`}
+          : causes.length > 0
+            ? `It is unknown whether clients have used the topic ${phrase}.`
+            : `No client is known to have used the topic ${phrase}.`}
       </p>
       {users.length > 0 && (
         <ul class="problems" aria-label="Recent users">
