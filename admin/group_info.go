@@ -78,17 +78,27 @@ type GroupPartition struct {
 	LogStart  int64
 	// LogEnd includes markers and uncommitted records. It is nil if the partition's leader did not report it.
 	LogEnd *int64
-	// HighWatermark is the data end. It and Lag are -1 if the partition's leader did not respond.
+	// HighWatermark is the data end. It and Lag are -1 if the partition's leader did not respond. Lag is
+	// only an upper limit if LacksCommit is true.
 	HighWatermark, Lag int64
 	// Expired counts the unread offsets that retention has deleted above LogStart. Lag excludes them.
 	Expired int64
 	// LagSeconds is the age of the oldest unread record, 0 if there is none, or nil if it is unknown.
 	LagSeconds *float64
 	Trend      lag.Trend
+	Arrived    lag.Arrived
 
 	id    uint64
 	shard uint32
 	gaps  offsetset.Set
+}
+
+// LacksCommit reports whether the partition has records but no committed offset, so that its lag is unknown.
+func (p *GroupPartition) LacksCommit() bool { return p.Committed < 0 && p.Lag > 0 }
+
+// KnownLag returns what is known of the lag.
+func (p *GroupPartition) KnownLag() lag.TopicLag {
+	return lag.OfPartition(p.Committed >= 0, p.Lag, *cmp.Or(p.LagSeconds, new(-1.0)), p.Arrived)
 }
 
 // LagEnd returns the offset at which the lag ends, or -1 if it is unknown. It is beyond the data end if the group has

@@ -63,10 +63,16 @@ func (a *Groups) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map
 			p.setLogEnd(reported[p.id].Bounds())
 		}
 		found := report.Partitions[p.id]
-		p.LagSeconds, p.Trend = found.Seconds, found.Trend
+		p.LagSeconds, p.Trend, p.Arrived = found.Seconds, found.Trend, found.Arrived
 		p.Trend.Outlook = cmp.Or(p.Trend.Outlook, lag.Unknown)
 		if p.Lag == 0 {
 			p.LagSeconds, p.Trend.Outlook, p.Trend.CatchUpSeconds = new(0.0), lag.CaughtUp, nil
+		}
+		if p.LacksCommit() { // the report may be missing, or may predate the first record
+			p.LagSeconds = nil
+			if p.Trend.Outlook != lag.Stalled || p.Arrived.Records == 0 {
+				p.Trend = lag.Trend{Outlook: lag.NoCommit, ProduceRate: p.Trend.ProduceRate}
+			}
 		}
 	}
 	return failed
@@ -116,30 +122,14 @@ func (a *Groups) addHighWatermarks(ctx context.Context, partitions []GroupPartit
 	return failed
 }
 
-// GroupTotals sums up the partitions of a group.
-type GroupTotals struct {
-	// Lag is -1 if the lag of a partition is unknown.
-	Lag int64
-	// LagSeconds is the highest value of any partition, or nil if the value of a partition is unknown.
-	LagSeconds *float64
-	lag.Trend
-}
-
 // Totals sums up the partitions that the caller may describe.
-func (g *GroupInfo) Totals() GroupTotals {
-	total := GroupTotals{LagSeconds: new(0.0)}
+func (g *GroupInfo) Totals() (total lag.TopicLag, trend lag.Trend) {
 	trends := make([]lag.Trend, len(g.Partitions))
 	for i := range g.Partitions {
-		p := &g.Partitions[i]
-		if total.Lag < 0 || p.Lag < 0 {
-			total.Lag = -1
-		} else {
-			total.Lag += p.Lag
-		}
-		total.LagSeconds, trends[i] = lag.Max(total.LagSeconds, p.LagSeconds), p.Trend
+		total.Add(g.Partitions[i].KnownLag())
+		trends[i] = g.Partitions[i].Trend
 	}
-	total.Trend = lag.Total(trends)
-	return total
+	return total, lag.Total(trends)
 }
 
 // GroupQuery selects and orders consumer groups.

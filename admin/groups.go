@@ -96,7 +96,7 @@ func (a *Groups) DescribeGroup(ctx context.Context, r *streamhousev1.DescribeGro
 		res.Partitions = append(res.Partitions, &streamhousev1.GroupPartition{
 			Topic: p.Topic, Partition: p.Partition, CommittedOffset: p.Committed, Metadata: p.Metadata,
 			LogStartOffset: p.LogStart, HighWatermark: p.HighWatermark, Lag: p.Lag, LagSeconds: p.LagSeconds, MemberId: p.MemberID,
-			LogEndOffset: p.LogEnd, Expired: p.Expired,
+			LogEndOffset: p.LogEnd, Expired: p.Expired, LagUnknown: p.LacksCommit(),
 		})
 	}
 	return res, nil

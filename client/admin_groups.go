@@ -96,8 +96,11 @@ type GroupPartition struct {
 	// HighWatermark if the cluster does not report it.
 	LogEndOffset int64
 	// Lag is the number of records between the committed offset and the high watermark. It is counted from the log
-	// start offset instead if no offset is committed or the committed offset is below the log start offset.
+	// start offset instead if that is higher. If LagUnknown is set, Lag is only an upper limit.
 	Lag int64
+	// LagUnknown means that the partition has records, but no committed offset. A consumer may have started anywhere,
+	// so Lag counts all records, and LagTime is nil.
+	LagUnknown bool
 	// Expired is the number of unread offsets that retention has deleted behind a job that waits in a queue. The group
 	// passes them without an error, and Lag excludes them.
 	Expired int64
@@ -108,13 +111,19 @@ type GroupPartition struct {
 	MemberID string
 }
 
-// Lag returns the total lag of the group over all its partitions.
+// Lag returns the total lag of the group over all its partitions. It is only an upper limit unless [Group.LagKnown]
+// returns true.
 func (g Group) Lag() int64 {
 	sum := int64(0)
 	for _, p := range g.Partitions {
 		sum += p.Lag
 	}
 	return sum
+}
+
+// LagKnown reports whether the lag of every partition is known.
+func (g Group) LagKnown() bool {
+	return !slices.ContainsFunc(g.Partitions, func(p GroupPartition) bool { return p.LagUnknown })
 }
 
 // LagTime returns the age of the group's oldest unread record, or 0 if there is none. It returns false if the age is
@@ -165,8 +174,9 @@ func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
 			TopicPartition: TopicPartition{p.GetTopic(), p.GetPartition()}, LogStartOffset: p.GetLogStartOffset(),
 			HighWatermark: p.GetHighWatermark(), LogEndOffset: max(p.GetLogEndOffset(), p.GetHighWatermark()),
 			Lag: p.GetLag(), Expired: p.GetExpired(), MemberID: p.GetMemberId(),
+			LagUnknown: p.GetCommittedOffset() < 0 && p.GetLag() > 0, // not every release sets lag_unknown
 		}
-		if p.LagSeconds != nil {
+		if p.LagSeconds != nil && !gp.LagUnknown {
 			gp.LagTime = new(time.Duration(p.GetLagSeconds() * float64(time.Second)).Round(time.Millisecond))
 		}
 		if p.GetCommittedOffset() >= 0 {

@@ -27,13 +27,18 @@ func lagByGroup(labels string) string {
 	omitted := "streamhouse_consumer_lag_omitted_records" + labels
 	sum := "sum by (topic, consumer_group) (" + firstOf(lagByPartition(labels), "max by (topic, consumer_group) ("+omitted+")") + ")"
 	return ifAllShardsServed(sum) +
-		"\nunless on (consumer_group) " + whereLagUnknown("("+firstOf("streamhouse_consumer_lag"+labels, omitted)+")", "records")
+		"\nunless on (consumer_group) " + whereLagUnknown("("+firstOf("streamhouse_consumer_lag"+labels, omitted)+")", "records") +
+		unlessWithoutCommit
 }
+
+// unlessWithoutCommit leaves out each group and topic in which the lag of a partition is unknown for lack of a commit.
+const unlessWithoutCommit = "\nunless on (topic, consumer_group) streamhouse_consumer_partitions_without_commit" + clusterGroupSelector
 
 // lagInSeconds returns an expression for the highest age of each group and topic, which is 0 only if all ages are known.
 func lagInSeconds(labels string) string {
 	ages := "streamhouse_consumer_lag_seconds" + labels
-	return highestAge("max by (topic, consumer_group) ("+ages+")") + "\nunless on (consumer_group) " + whereLagUnknown(ages, "seconds")
+	return highestAge("max by (topic, consumer_group) ("+ages+")") + "\nunless on (consumer_group) " + whereLagUnknown(ages, "seconds") +
+		unlessWithoutCommit
 }
 
 // maxLag returns an expression for the highest lag, unless that of a selected group may be unknown. Such a group may have

@@ -119,6 +119,19 @@ func TestUnknownLagHidesOnlyTheGroupsOfItsCoordinator(t *testing.T) {
 		consumer_lag_seconds{node="a",consumer_group="incomplete"} 0`, want)
 }
 
+func TestPartitionWithoutACommitHidesOnlyItsOwnTotal(t *testing.T) {
+	known := samples{`consumer_group="complete"`: 5}
+	requirePanels(t, `
+		shards 1
+		shard_serving{shard="0"} 1
+		consumer_lag{consumer_group="complete"} 5
+		consumer_lag_seconds{consumer_group="complete"} 5
+		consumer_lag{consumer_group="tailer"} 0
+		consumer_lag_seconds{consumer_group="tailer"} 0
+		consumer_partitions_without_commit{consumer_group="tailer"} 1`,
+		map[string]samples{"Consumer lag": known, "Lag in seconds": known})
+}
+
 func TestFiguresAreUnknownWithoutTheirLeaders(t *testing.T) {
 	const series = `
 		up{node="a"} 1

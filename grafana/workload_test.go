@@ -202,6 +202,9 @@ func (w *workload) stop(t *testing.T) (lag float64) {
 		ends, err := admin.ListOffsets(t.Context(), topic, client.LogEnd)
 		require.NoError(t, err)
 		for p, end := range ends {
+			if _, ok := committed[p]; !ok { // The lag is unknown until the partition has a commit.
+				require.NoError(t, admin.CommitOffsets(t.Context(), group, topic, map[int32]client.Committed{p: {}}))
+			}
 			total += end - committed[p].Offset
 		}
 	}

@@ -117,7 +117,11 @@ func requireLag(t *testing.T, c *harness.Cluster, a *client.Admin, want int64) i
 		for _, gp := range g.Partitions {
 			p := gp.Partition
 			total += gp.Lag
-			for source, lag := range map[string]int64{"describe": gp.Lag, "/metrics": scraped[p]} {
+			sources := map[string]int64{"describe": gp.Lag}
+			if !gp.LagUnknown {
+				sources["/metrics"] = scraped[p]
+			}
+			for source, lag := range sources {
 				if lag > before[p] || lag < after[p] { // the lag can only shrink, because nothing is being produced
 					return fmt.Errorf("partition %d: %s reports %d, want %d to %d", p, source, lag, after[p], before[p])
 				}

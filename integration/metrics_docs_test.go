@@ -68,6 +68,9 @@ func TestMetricsAreDocumented(t *testing.T) {
 		// These have series only during a fault. The tests in shard/history and broker/scrub check them.
 		delete(missing, "streamhouse_compaction_blocked_segments")
 		delete(missing, "streamhouse_history_lost_segments")
+		// These have series only before a group's first commit. The tests in broker/lag and integration/kafka check them.
+		delete(missing, "streamhouse_consumer_partitions_without_commit")
+		delete(missing, "streamhouse_consumer_first_commit_wait_seconds")
 		for _, n := range c.Nodes {
 			m, err := n.Metrics(ctx)
 			if err != nil {

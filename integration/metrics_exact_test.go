@@ -139,20 +139,21 @@ func (w *workload) expectations() []expectation {
 		expectSums("streamhouse_consumer_lag", map[string]float64{
 			`topic="orders",partition="0",consumer_group="billing"`:   float64(ends[0]) - 3,
 			`topic="orders",partition="0",consumer_group="workers"`:   float64(ends[0]) - 5,
-			`topic="orders",partition="1",consumer_group="workers"`:   float64(ends[1]),
 			`topic="archive",partition="0",consumer_group="auditors"`: w.records["archive"],
 		}),
 		[]expectation{{"streamhouse_producer_records_total", `count(streamhouse_producer_records_total{topic="orders"} > 0)`, 1}}, // on the leader only
 		[]expectation{{"streamhouse_consumer_lag", "count(count by (node) (streamhouse_consumer_lag))", 1}},                       // on the coordinator only
-		// The same four partitions have records that were written since the start. TestLagInSeconds checks the exact ages.
+		// The same three partitions have records that were written since the start. TestLagInSeconds checks the exact ages.
 		[]expectation{{
 			"streamhouse_consumer_lag_seconds",
-			"count((streamhouse_consumer_lag_seconds > 0) < on (node) group_left () streamhouse_uptime_seconds)", 4,
+			"count((streamhouse_consumer_lag_seconds > 0) < on (node) group_left () streamhouse_uptime_seconds)", 3,
 		}},
 		expectSums("streamhouse_consumer_rebalances_total", map[string]float64{
 			`consumer_group="workers"`: 3, `consumer_group="billing"`: 0, `consumer_group="auditors"`: 0,
 		}),
 		expectSums("streamhouse_consumer_saved_offset_bytes", map[string]float64{`shard="0"`: 0}), // progress saves nothing
+		expectSums("streamhouse_consumer_partitions_without_commit", map[string]float64{`topic="orders",consumer_group="workers"`: 1}),
+		[]expectation{{"streamhouse_consumer_first_commit_wait_seconds", "count(streamhouse_consumer_first_commit_wait_seconds) or vector(0)", 0}},
 		expectSums("streamhouse_consumer_lag_omitted_series", map[string]float64{"": 0}),
 		expectSums("streamhouse_partitions_led", map[string]float64{"": 3}),
 		expectSums("streamhouse_topic_size_bytes", sizes),

@@ -150,7 +150,7 @@ var dashboards = map[string][]panel{
 			"Age of the oldest record that each group has not yet consumed, even while all consumers are down. (other) is the highest of the remaining groups.",
 			byName(lagSeconds)),
 		value("Max lag", Count, noOffsets,
-			"The highest lag of any group on any partition, in records.",
+			"The highest lag of any group on any partition, in records. It omits the partitions in which a group has no commit.",
 			total("records", partitionLag)),
 		graph("Rebalances", PerMinute, "No rebalances in this period",
 			"Completed rebalances per minute. A few occur whenever a consumer starts or stops. A steady rate means that members are losing their sessions.",

@@ -57,6 +57,11 @@ type Field struct {
 	bounds []float64
 	// remainder names a metric that holds the sum of the series that metric omits.
 	remainder string
+	// incomplete names a metric that has a series while metric lacks a part of the value with that key. The value is then
+	// unknown.
+	incomplete string
+	// voids is set only on the stand-in for such a metric, whose series discard the values of their keys.
+	voids bool
 
 	offset, width int // position among the values of a series; set by addField
 }
@@ -76,8 +81,13 @@ func addField(s *schema, f Field) *Field {
 			fieldsByMetric[metric] = append(fieldsByMetric[metric], &f)
 		}
 	}
+	if f.incomplete != "" {
+		fieldsByMetric[f.incomplete] = append(fieldsByMetric[f.incomplete], &Field{schema: s, voids: true})
+	}
 	return &f
 }
+
+const withoutCommit = "streamhouse_consumer_partitions_without_commit"
 
 // metricField declares a field that is read from a Prometheus metric.
 func metricField(s *schema, metric string, details ...string) *Field {
@@ -109,8 +119,12 @@ var (
 	rebalances       = metricField(&schema{labels: byGroup, maxSeries: 1500, maxColumns: 30}, "consumer_rebalances_total")
 	partitionLag     = metricField(&schema{kind: maxGauge, labels: byTopic | byGroup | byPartition, maxSeries: 3000, maxColumns: 100}, "consumer_lag")
 	groupLag         = addField(&schema{kind: sumGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100},
-		Field{id: "consumer_group_lag", metric: "streamhouse_consumer_lag", remainder: "streamhouse_consumer_lag_omitted_records"})
-	lagSeconds = metricField(&schema{kind: maxGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100}, "consumer_lag_seconds")
+		Field{
+			id: "consumer_group_lag", metric: "streamhouse_consumer_lag", remainder: "streamhouse_consumer_lag_omitted_records",
+			incomplete: withoutCommit,
+		})
+	lagSeconds = addField(&schema{kind: maxGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100},
+		Field{id: "consumer_lag_seconds", metric: "streamhouse_consumer_lag_seconds", incomplete: withoutCommit})
 
 	leaderlessResponses = metricField(&schema{}, "kafka_leaderless_responses_total")
 

@@ -104,7 +104,12 @@ func (s *Sampler) Run(ctx context.Context) error {
 // covers no time, and only provides the counters for the second.
 func (s *Sampler) sample(tick int64, covers time.Duration) (collected int) {
 	seq := s.seq + max(int32((covers+Interval/2)/Interval), 1) // only this goroutine writes s.seq
+	voided := make(map[*schema][]sampling.Key)
 	add := func(f *Field, key sampling.Key, values ...float64) {
+		if f.voids {
+			voided[f.schema] = append(voided[f.schema], key)
+			return
+		}
 		if len(key.Group) > maxGroupBytes {
 			key.Group = other
 		}
@@ -119,6 +124,9 @@ func (s *Sampler) sample(tick int64, covers time.Duration) (collected int) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for of, keys := range voided {
+		s.tables[of].discard(keys)
+	}
 	for skipped := max(s.seq+1, seq-slots); skipped < seq; skipped++ {
 		s.seconds[slotOf(skipped)] = 0
 	}

@@ -74,6 +74,15 @@ func overflowKey(detail string) sampling.Key {
 
 func (s *series) isOverflow() bool { return s.key.Number < 0 }
 
+// discard removes the values of some keys from the sample in progress.
+func (t *table) discard(keys []sampling.Key) {
+	for _, key := range keys {
+		if s := t.find(key); s != nil {
+			s.at = 0
+		}
+	}
+}
+
 // add records values of sample seq.
 func (t *table) add(seq int32, f *Field, key sampling.Key, values []float64) {
 	s := t.find(key)

@@ -33,6 +33,7 @@ type shardsCollector struct {
 	followerLag *prometheus.Desc
 	rebalances  *prometheus.Desc
 	committed   *prometheus.Desc
+	uncommitted *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*shardsCollector)(nil)
@@ -43,9 +44,12 @@ func newShardsCollector(h *Host) *shardsCollector {
 		host:       h,
 		watermarks: routing.NewWatermarks(),
 		lag: lag.NewGauge("streamhouse_consumer_lag",
-			"Number of records between the consumer group's committed offset and the high watermark. The log start offset is used if it is higher or nothing is committed. Reported by the group's coordinator.", "records", h.cfg.MetricsLagSeries),
+			"Number of records between the consumer group's committed offset and the high watermark. The log start offset is used if it is higher. Absent for a partition that has records but no committed offset. Reported by the group's coordinator.", "records", h.cfg.MetricsLagSeries),
 		omittedLag: prometheus.NewDesc("streamhouse_consumer_lag_omitted_records",
 			"Sum of the lag in the partitions that have no series because of --metrics-lag-series.", []string{"topic", "consumer_group"}, nil),
+		uncommitted: prometheus.NewDesc("streamhouse_consumer_partitions_without_commit",
+			"Number of partitions whose lag is unknown, because they have records but the consumer group has no committed offset. Absent if there is none.",
+			[]string{"topic", "consumer_group"}, nil),
 		partitions: prometheus.NewDesc("streamhouse_partitions_led",
 			"Number of partitions that this node leads.", nil, nil),
 		topicSize: prometheus.NewDesc("streamhouse_topic_size_bytes",
@@ -84,7 +88,7 @@ func newShardsCollector(h *Host) *shardsCollector {
 func (c *shardsCollector) Describe(ch chan<- *prometheus.Desc) {
 	c.lag.Describe(ch)
 	for _, d := range []*prometheus.Desc{
-		c.omittedLag, c.partitions, c.topicSize, c.serving, c.connections,
+		c.omittedLag, c.uncommitted, c.partitions, c.topicSize, c.serving, c.connections,
 		c.leader, c.backlog, c.backlogAge, c.log, c.oldest, c.applied, c.commit, c.term, c.followerLag, c.rebalances, c.committed,
 	} {
 		ch <- d
@@ -148,8 +152,8 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 	c.collectLag(ctx, ch, lookup, coordinated)
 }
 
-// addSubscribedPartitions adds the partitions that a group's members subscribe to but that are missing from progress. A
-// consumer that is stuck on its first record must show lag too.
+// addSubscribedPartitions adds the partitions that a group's members subscribe to but that are missing from progress, so
+// that a group appears in the metrics before its first commit.
 func addSubscribedPartitions(view *fsm.View, progress []group.Progress, groups []group.NamedState) []group.Progress {
 	type groupPartition struct {
 		group string
@@ -220,6 +224,7 @@ func addUncommittedPartitions(view *fsm.View, progress []group.Progress, hadMemb
 // unknown, or if its topic is deleted but the shard has not dropped the offsets yet.
 func (c *shardsCollector) collectLag(ctx context.Context, ch chan<- prometheus.Metric, lookup *watermarkLookup, progress []group.Progress) {
 	all, unknown := make([]lag.Series, 0, len(progress)), 0
+	uncommitted := make(map[lag.Subscription]float64)
 	for _, entry := range progress {
 		topic, _, ok := lookup.view.PartitionName(entry.PartitionID)
 		if !ok {
@@ -231,10 +236,15 @@ func (c *shardsCollector) collectLag(ctx context.Context, ch chan<- prometheus.M
 			unknown++
 			continue
 		}
-		all = append(all, lag.Series{
-			Subscription: lag.Subscription{Group: entry.Group, Topic: topic},
-			Partition:    p.Number, Value: float64(group.Lag(entry.Committed, p.LogStart, hw, p.EmptyOffsets())),
-		})
+		of, records := lag.Subscription{Group: entry.Group, Topic: topic}, group.Lag(entry.Committed, p.LogStart, hw, p.EmptyOffsets())
+		if entry.Committed < 0 && records > 0 {
+			uncommitted[of]++
+			continue
+		}
+		all = append(all, lag.Series{Subscription: of, Partition: p.Number, Value: float64(records)})
+	}
+	for s, partitions := range uncommitted {
+		ch <- prometheus.MustNewConstMetric(c.uncommitted, prometheus.GaugeValue, partitions, s.Topic, s.Group)
 	}
 	for s, records := range c.lag.Export(ch, all, unknown) {
 		ch <- prometheus.MustNewConstMetric(c.omittedLag, prometheus.GaugeValue, records, s.Topic, s.Group)

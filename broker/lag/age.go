@@ -15,10 +15,13 @@ type place struct {
 	compactedMs int64
 	// trimmed is set if the group is behind the start of the log, so that its place changes with each trim.
 	trimmed bool
+	// uncommitted is set if the group has no committed offset. Its consumers may then be anywhere from offset on.
+	uncommitted bool
 }
 
 func placeOf(p *fsm.Partition, committed int64) place {
 	at := place{partitionID: p.ID, offset: p.Expired().Skip(max(committed, p.LogStart)), trimmed: max(committed, 0) < p.LogStart}
+	at.uncommitted = committed < 0
 	if at.offset < p.CompactedEnd {
 		at.compactedMs = p.CompactedMs
 	}

@@ -23,19 +23,39 @@ func (m *Monitor) Collector(limit int) prometheus.Collector {
 		"seconds", limit)}
 }
 
+var firstCommitWaitDesc = prometheus.NewDesc("streamhouse_consumer_first_commit_wait_seconds",
+	"Longest time for which a record has waited in a partition in which the consumer group has members but no committed offset, in seconds. Only records that arrived after the members count. Absent if there is none.",
+	[]string{"topic", "consumer_group"}, nil)
+
+// Describe implements prometheus.Collector.
+func (c collector) Describe(ch chan<- *prometheus.Desc) {
+	c.Gauge.Describe(ch)
+	ch <- firstCommitWaitDesc
+}
+
 // Collect implements prometheus.Collector. It combines the current committed offsets with the last sample, and does no
 // I/O.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	var all []Series
-	view, unknown := c.monitor.cfg.View(), 0
+	view, s := c.monitor.cfg.View(), scrape{waits: make(map[Subscription]float64)}
 	for _, g := range c.monitor.positions() {
-		known, n := c.monitor.seriesOf(view, g)
-		all, unknown = append(all, known...), unknown+n
+		c.monitor.addSeries(&s, view, g)
 	}
-	c.Export(ch, all, unknown)
+	c.Export(ch, s.known, s.unknown)
+	for of, seconds := range s.waits {
+		ch <- prometheus.MustNewConstMetric(firstCommitWaitDesc, prometheus.GaugeValue, seconds, of.Topic, of.Group)
+	}
 }
 
-func (m *Monitor) seriesOf(view *fsm.View, positions group.Positions) (known []Series, unknown int) {
+// scrape holds the values of one Collect.
+type scrape struct {
+	known []Series
+	// unknown omits the partitions without a commit. They are normal, and dashboards distrust all groups of a node that
+	// reports an unknown series.
+	unknown int
+	waits   map[Subscription]float64
+}
+
+func (m *Monitor) addSeries(s *scrape, view *fsm.View, positions group.Positions) {
 	nowMs := time.Now().UnixMilli()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -45,14 +65,18 @@ func (m *Monitor) seriesOf(view *fsm.View, positions group.Positions) (known []S
 		if !ok {
 			continue
 		}
-		if g != nil && g.tracks[id] != nil {
-			if seconds, ok := g.tracks[id].seconds(placeOf(p, position.Committed), nowMs); ok {
-				topic, _, _ := view.PartitionName(id)
-				known = append(known, Series{Subscription{positions.Group, topic}, p.Number, seconds})
-				continue
-			}
+		if g == nil || g.tracks[id] == nil {
+			s.unknown++
+			continue
 		}
-		unknown++
+		t, at, of := g.tracks[id], placeOf(p, position.Committed), Subscription{positions.Group, view.TopicOf(p).Name}
+		switch seconds, ok := t.seconds(at, nowMs); {
+		case ok:
+			s.known = append(s.known, Series{of, p.Number, seconds})
+		case at.uncommitted && t.arrivals.firstMs != 0:
+			s.waits[of] = max(s.waits[of], t.arrived(p, nowMs).Seconds)
+		case !at.uncommitted || t.end < 0:
+			s.unknown++
+		}
 	}
-	return known, unknown
 }

@@ -158,11 +158,15 @@ func (it *item) withoutGaps(offset int64) int64 {
 
 func (it *item) sample(nowMs int64, ends watermarks) sample {
 	p := it.group.Partitions[it.partition.ID]
-	return sample{
+	s := sample{
 		nowMs: nowMs, committed: it.withoutGaps(p.Committed), committedMs: p.CommittedMs,
 		lag:     it.partition.EmptyOffsets().CountMissing(it.at.offset, it.end),
 		members: it.group.Members, hadMembers: it.group.HadMembers, ends: ends,
 	}
+	if it.at.uncommitted && s.lag > 0 {
+		s.noCommit, s.lag = true, it.track.arrived(it.partition, nowMs).Records
+	}
+	return s
 }
 
 // refresh updates the high watermarks and the ages in the tracks of the given groups, with one request to each shard.
@@ -188,6 +192,7 @@ func (m *Monitor) refresh(ctx context.Context, groups []group.Positions, periodi
 			continue
 		}
 		it.track.refresh = number
+		it.track.arrivals.observe(it.at, it.group.Members, it.end, nowMs)
 		if it.track.update(it.partition, it.at, result, nowMs) {
 			if done := m.startReadLocked(it.track, it.at, nowMs); done != nil {
 				reads = append(reads, done)

@@ -30,9 +30,10 @@ func (s *Summary) Total() (total TopicLag) {
 	return total
 }
 
-// CompareByLag orders groups by their lag in seconds, in descending order, and then by name.
+// CompareByLag orders groups by their lag in seconds, in descending order, and then by name. A group whose lag is
+// partly unknown ranks by the part that is known.
 func CompareByLag(a, b *Summary) int {
-	if c := cmp.Compare(b.Total().Seconds, a.Total().Seconds); c != 0 {
+	if c := cmp.Compare(b.Total().rank(), a.Total().rank()); c != 0 {
 		return c
 	}
 	return cmp.Compare(a.Name, b.Name)
@@ -51,10 +52,37 @@ type TopicLag struct {
 	// Records is the sum over the partitions, and Seconds is the maximum.
 	Records int64
 	Seconds float64
+	// MinRecords and MinSeconds are lower limits, which cover what is known.
+	MinRecords int64
+	MinSeconds float64
+	// WithoutCommit counts the partitions that have records but no committed offset.
+	WithoutCommit int32
+}
+
+// OfPartition returns the lag in one partition. records counts from the log start offset if the group has not committed.
+// It and seconds are -1 if they are unknown.
+func OfPartition(committed bool, records int64, seconds float64, arrived Arrived) TopicLag {
+	switch {
+	case committed || records == 0:
+		return TopicLag{Records: records, Seconds: seconds, MinRecords: max(records, 0), MinSeconds: max(seconds, 0)}
+	case records < 0:
+		return TopicLag{Records: -1, Seconds: -1, MinSeconds: arrived.Seconds}
+	default:
+		return TopicLag{Records: -1, Seconds: -1, MinRecords: arrived.Records, MinSeconds: arrived.Seconds, WithoutCommit: 1}
+	}
+}
+
+func (l TopicLag) rank() float64 {
+	if l.MinSeconds > 0 {
+		return l.MinSeconds
+	}
+	return l.Seconds
 }
 
 // Add adds the lag in other partitions to l.
 func (l *TopicLag) Add(other TopicLag) {
+	l.MinRecords, l.MinSeconds = l.MinRecords+other.MinRecords, max(l.MinSeconds, other.MinSeconds)
+	l.WithoutCommit += other.WithoutCommit
 	if l.Records < 0 || other.Records < 0 {
 		l.Records = -1
 	} else {
@@ -82,12 +110,14 @@ func (m *Monitor) summarizeLocked(view *fsm.View, positions *group.Positions, no
 		}
 		one := TopicLag{Records: -1, Seconds: -1}
 		if t := g.tracks[id]; t != nil {
-			if p, _ := view.Partition(id); t.end >= 0 {
+			p, _ := view.Partition(id)
+			if t.end >= 0 {
 				one.Records = p.EmptyOffsets().CountMissing(t.at.offset, t.end)
 			}
 			if seconds, ok := t.seconds(t.at, nowMs); ok {
 				one.Seconds = seconds
 			}
+			one = OfPartition(!t.at.uncommitted, one.Records, one.Seconds, t.arrived(p, nowMs))
 		}
 		i, found := slices.BinarySearchFunc(topics, name, func(l TopicLag, name string) int { return cmp.Compare(l.Topic, name) })
 		if !found {
@@ -142,6 +172,7 @@ type Report struct {
 type PartitionReport struct {
 	// Seconds is the age of the oldest unread record, 0 if there is none, or nil if it is unknown.
 	Seconds *float64
+	Arrived Arrived
 	Trend
 }
 
@@ -186,7 +217,7 @@ func (m *Monitor) Report(ctx context.Context, shard uint32, name string) (Report
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, it := range items {
-		p := PartitionReport{Trend: Trend{Outlook: Unknown}}
+		p := PartitionReport{Trend: Trend{Outlook: Unknown}, Arrived: it.track.arrived(it.partition, nowMs)}
 		seconds, ok := it.track.seconds(it.at, nowMs)
 		if it.end < 0 { // an earlier high watermark does not show that the group is still caught up
 			seconds, ok = it.track.age.seconds(it.at.offset, nowMs)

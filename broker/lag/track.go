@@ -24,6 +24,7 @@ type track struct {
 	// neededBucket is set once a refresh has found the oldest unread record only in the bucket.
 	neededBucket bool
 	history      history
+	arrivals     arrivals
 }
 
 // firstUnread returns the offset at which to look for the oldest unread record.
@@ -36,7 +37,7 @@ func (t *track) firstUnread(at place) int64 {
 
 // probe returns the query to send to the partition's leader for a group at the given position.
 func (t *track) probe(at place) Probe {
-	if t.age.isExact(at) {
+	if at.uncommitted || t.age.isExact(at) {
 		return Probe{at.partitionID, -1}
 	}
 	return Probe{at.partitionID, t.firstUnread(at)}
@@ -48,6 +49,8 @@ func (t *track) update(p *fsm.Partition, at place, result ProbeResult, nowMs int
 	t.at, t.end = at, result.HighWatermark
 	offset := t.firstUnread(at)
 	switch {
+	case at.uncommitted:
+		t.age = age{}
 	case t.age.isExact(at):
 		t.age.currentMs = nowMs
 	case result.Found:
@@ -107,6 +110,9 @@ func (t *track) finishRead(r *bucketRead, recordMs, gapEnd int64) {
 func (t *track) seconds(at place, nowMs int64) (float64, bool) {
 	if t.end >= 0 && t.firstUnread(at) >= t.end {
 		return 0, true
+	}
+	if at.uncommitted {
+		return 0, false
 	}
 	return t.age.seconds(at.offset, nowMs)
 }

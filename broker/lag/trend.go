@@ -17,12 +17,14 @@ const (
 	CatchingUp    Outlook = "catching_up"
 	KeepingPace   Outlook = "keeping_pace"
 	FallingBehind Outlook = "falling_behind"
+	// NoCommit means that the partition has records but no committed offset, so the group's position is unknown.
+	NoCommit Outlook = "no_commit"
 	// Stalled means that the group has lag, and either has no members or has stopped committing.
 	Stalled Outlook = "stalled"
 )
 
 // bySeverity orders the outlooks. A group has the most severe outlook of its partitions.
-var bySeverity = []Outlook{CaughtUp, Unknown, CatchingUp, KeepingPace, FallingBehind, Stalled}
+var bySeverity = []Outlook{CaughtUp, Unknown, CatchingUp, KeepingPace, NoCommit, FallingBehind, Stalled}
 
 const (
 	// windowMs is the period over which rates are measured, and minSpanMs is the shortest period that gives a rate.
@@ -92,6 +94,8 @@ type sample struct {
 	lag                    int64
 	members                int
 	hadMembers             bool
+	// noCommit is set if the partition has records but no committed offset. lag then counts only the arrivals.
+	noCommit bool
 	// ends ends with the high watermark at nowMs.
 	ends watermarks
 }
@@ -135,7 +139,7 @@ func (h *history) observe(s sample) {
 	}
 	h.committed = s.committed
 	if s.lag == 0 {
-		h.caughtUp, h.waitingMs = true, s.nowMs
+		h.caughtUp, h.waitingMs = !s.noCommit, s.nowMs
 	} else if h.isAbandoned(s) {
 		h.caughtUp, h.commits, h.waitingMs = false, nil, s.nowMs // the next member starts with a new history
 	}
@@ -191,6 +195,8 @@ func (h *history) trend(s sample) Trend {
 	switch {
 	case s.lag > 0 && (h.isAbandoned(s) || s.nowMs-h.waitingMs > h.stallTimeoutMs()):
 		t.Outlook, t.ConsumeRate = Stalled, new(0.0)
+	case s.noCommit:
+		t.Outlook = NoCommit
 	case h.caughtUp:
 		if s.lag <= h.usualLag() { // otherwise a burst has arrived, and only the next commit can tell
 			t.Outlook, t.ConsumeRate = CaughtUp, t.ProduceRate
@@ -237,7 +243,7 @@ func Total(partitions []Trend) Trend {
 		}
 		total.ProduceRate, total.ConsumeRate = add(total.ProduceRate, p.ProduceRate), add(total.ConsumeRate, p.ConsumeRate)
 		if p.Outlook != CaughtUp {
-			total.CatchUpSeconds = Max(total.CatchUpSeconds, p.CatchUpSeconds)
+			total.CatchUpSeconds = higher(total.CatchUpSeconds, p.CatchUpSeconds)
 		}
 	}
 	if total.Outlook != CatchingUp {
@@ -246,8 +252,8 @@ func Total(partitions []Trend) Trend {
 	return total
 }
 
-// Max returns the higher of two values, or nil if either is unknown.
-func Max(a, b *float64) *float64 {
+// higher returns the higher of two values, or nil if either is unknown.
+func higher(a, b *float64) *float64 {
 	switch {
 	case a == nil || b == nil:
 		return nil

@@ -51,7 +51,10 @@ func (t Target) groupSummaries(ctx context.Context, top int) (lag.List, error) {
 			Sampled: g.GetSampled(), Topics: make([]lag.TopicLag, len(g.GetTopics())),
 		}
 		for j, l := range g.GetTopics() {
-			all[i].Topics[j] = lag.TopicLag{Topic: l.GetTopic(), Records: l.GetRecords(), Seconds: l.GetSeconds()}
+			all[i].Topics[j] = lag.TopicLag{
+				Topic: l.GetTopic(), Records: l.GetRecords(), Seconds: l.GetSeconds(),
+				MinRecords: l.GetMinRecords(), MinSeconds: l.GetMinSeconds(), WithoutCommit: l.GetPartitionsWithoutCommit(),
+			}
 		}
 	}
 	return lag.List{Groups: all, Omitted: int(res.GetOmitted())}, err
@@ -67,7 +70,10 @@ func (s *service) GetGroupSummaries(ctx context.Context, req *nodev1.GetGroupSum
 	for i, g := range all.Groups {
 		topics := make([]*nodev1.TopicLag, len(g.Topics))
 		for j, l := range g.Topics {
-			topics[j] = &nodev1.TopicLag{Topic: l.Topic, Records: l.Records, Seconds: l.Seconds}
+			topics[j] = &nodev1.TopicLag{
+				Topic: l.Topic, Records: l.Records, Seconds: l.Seconds,
+				MinRecords: l.MinRecords, MinSeconds: l.MinSeconds, PartitionsWithoutCommit: l.WithoutCommit,
+			}
 		}
 		res.Groups[i] = &nodev1.GroupSummary{
 			Name: g.Name, Protocol: string(g.Protocol), Members: int32(g.Members), Rebalancing: g.Rebalancing, Sampled: g.Sampled, Topics: topics,
@@ -97,7 +103,8 @@ func (t Target) groupReport(ctx context.Context, name string) (lag.Report, error
 	}
 	report := lag.Report{Partitions: make(map[uint64]lag.PartitionReport, len(res.GetPartitions()))}
 	for _, p := range res.GetPartitions() {
-		report.Partitions[p.GetPartitionId()] = lag.PartitionReport{Seconds: p.LagSeconds, Trend: lag.Trend{
+		arrived := lag.Arrived{Records: p.GetArrivedRecords(), Seconds: p.GetArrivedSeconds()}
+		report.Partitions[p.GetPartitionId()] = lag.PartitionReport{Seconds: p.LagSeconds, Arrived: arrived, Trend: lag.Trend{
 			Outlook: lag.Outlook(p.GetOutlook()), ProduceRate: p.ProduceRate, ConsumeRate: p.ConsumeRate, CatchUpSeconds: p.CatchUpSeconds,
 		}}
 	}
@@ -124,6 +131,7 @@ func (s *service) GetGroupReport(ctx context.Context, req *nodev1.GetGroupReport
 	for id, p := range report.Partitions {
 		res.Partitions = append(res.Partitions, &nodev1.GroupPartitionReport{
 			PartitionId: id, LagSeconds: p.Seconds, Outlook: string(p.Outlook), ProduceRate: p.ProduceRate, ConsumeRate: p.ConsumeRate, CatchUpSeconds: p.CatchUpSeconds,
+			ArrivedRecords: p.Arrived.Records, ArrivedSeconds: p.Arrived.Seconds,
 		})
 	}
 	for _, b := range report.Rebalances {

@@ -45,8 +45,8 @@ func TestBrowser(t *testing.T) {
 	})
 	handleMirrorSource(t, ctl)
 	nodes := make(map[string]any)
-	for _, n := range c.Nodes {
-		nodes[n.ID] = map[string]string{"url": n.URL(""), "grpc": n.GRPCAddr}
+	for i, n := range c.Nodes {
+		nodes[n.ID] = map[string]string{"url": n.URL(""), "grpc": n.GRPCAddr, "kafka": kafkaAddrs[i]}
 		ctl.handle("/kill/"+n.ID, func() any { n.Kill(); return nil })
 		ctl.handle("/start/"+n.ID, func() any { n.Start(); return nil })
 	}

@@ -38,12 +38,14 @@ func TestClassicGroupReportsLagAndThroughput(t *testing.T) {
 
 	member := c.kgo(t, kgo.ConsumerGroup("sessions"), kgo.ConsumeTopics("clicks"), kgo.DisableAutoCommit())
 	require.NoError(t, member.PollRecords(t.Context(), 1).Err())
-	requireSum("streamhouse_consumer_lag", 82)
+	requireSum("streamhouse_consumer_partitions_without_commit", 2)
+	requireSum("streamhouse_consumer_lag", 0)
 
 	// Neither the first commit nor the rewind counts as consumed records.
 	for _, offset := range []int64{10, 40, 25, 60} {
 		require.NoError(t, member.CommitRecords(t.Context(), &kgo.Record{Topic: "clicks", Offset: offset - 1, LeaderEpoch: -1}))
 	}
-	requireSum("streamhouse_consumer_lag", 22)
+	requireSum("streamhouse_consumer_lag", 10)
+	requireSum("streamhouse_consumer_partitions_without_commit", 1)
 	requireSum("streamhouse_consumer_committed_records_total", 30+35)
 }

@@ -19,9 +19,28 @@ type GroupMembership struct {
 	Protocol string `json:"protocol" enum:"none,grpc,classic,consumer" doc:"The members' group protocol: gRPC, Kafka's classic protocol, or Kafka's consumer protocol (KIP-848). It is none without members."`
 }
 
+// PartialLag says what is known of a lag that is absent.
+type PartialLag struct {
+	MinLag                  int64   `json:"min_lag,omitzero" doc:"A lower limit of the lag, if lag is absent. A partition without a commit adds the records that have arrived while the group had members."`
+	MinLagSeconds           float64 `json:"min_lag_seconds,omitzero" doc:"A lower limit of the age of the oldest unread record, if lag_seconds is absent."`
+	PartitionsWithoutCommit int32   `json:"partitions_without_commit,omitzero" doc:"The number of partitions whose lag is unknown, because they have records but no committed offset."`
+}
+
+func newPartialLag(l lag.TopicLag) PartialLag {
+	out := PartialLag{PartitionsWithoutCommit: l.WithoutCommit}
+	if l.Records < 0 {
+		out.MinLag = l.MinRecords
+	}
+	if l.Seconds < 0 {
+		out.MinLagSeconds = l.MinSeconds
+	}
+	return out
+}
+
 // GroupSummary is a consumer group in a list.
 type GroupSummary struct {
 	GroupMembership
+	PartialLag
 
 	Members    int      `json:"members" doc:"The number of members."`
 	Topics     []string `json:"topics" doc:"The topics that the group subscribes to or has committed offsets for."`
@@ -41,7 +60,7 @@ type GroupList struct {
 type Trend struct {
 	ProduceRate    *float64 `json:"produce_rate,omitzero" doc:"The records written per second, over about the last minute."`
 	ConsumeRate    *float64 `json:"consume_rate,omitzero" doc:"The records consumed per second, measured between commits."`
-	Outlook        string   `json:"outlook" enum:"caught_up,catching_up,keeping_pace,falling_behind,stalled,unknown" doc:"How the lag is developing. A group has the worst outlook of its partitions."`
+	Outlook        string   `json:"outlook" enum:"caught_up,catching_up,keeping_pace,falling_behind,stalled,no_commit,unknown" doc:"How the lag is developing. A group has the worst outlook of its partitions."`
 	CatchUpSeconds *float64 `json:"catch_up_seconds,omitzero" doc:"The time until the lag reaches 0 at the current rates. It is present only while the outlook is catching_up."`
 }
 
@@ -49,6 +68,7 @@ type Trend struct {
 type Group struct {
 	GroupMembership
 	Trend
+	PartialLag
 
 	Epoch       int32            `json:"epoch" doc:"The group's epoch or generation, which increases with every rebalance."`
 	Coordinator string           `json:"coordinator" example:"n1" doc:"The node that coordinates the group."`
@@ -84,6 +104,7 @@ type Assignment struct {
 // GroupPartition describes a consumer group in one partition.
 type GroupPartition struct {
 	Trend
+	PartialLag
 
 	Topic           string   `json:"topic" example:"orders" doc:"The name of the topic."`
 	Partition       int32    `json:"partition" doc:"The partition number."`
@@ -92,7 +113,8 @@ type GroupPartition struct {
 	LogStartOffset  Offset   `json:"log_start_offset" doc:"The first retained offset."`
 	HighWatermark   *Offset  `json:"high_watermark,omitzero" doc:"The offset at which the lag ends: after the last committed or non-transactional record, and after any later markers and aborted records that the group has passed. It is absent while the partition has no leader."`
 	LogEndOffset    *Offset  `json:"log_end_offset,omitzero" doc:"The offset of the next record or transaction marker, which Kafka calls the high watermark. It is absent if no leader responded."`
-	Lag             *int64   `json:"lag,omitzero" doc:"The number of unread records. It is absent while the partition has no leader."`
+	Lag             *int64   `json:"lag,omitzero" doc:"The number of unread records. It is absent while the partition has no leader, or has records but no committed offset."`
+	MaxLag          int64    `json:"max_lag,omitzero" doc:"The number of all records in a partition without a committed offset. It is the lag of a consumer that starts at the beginning."`
 	LagSeconds      *float64 `json:"lag_seconds,omitzero" doc:"The age of the oldest unread record, or 0 if there is none. It is absent if the age is unknown."`
 	Expired         int64    `json:"expired,omitzero" doc:"The number of unread offsets that retention has deleted behind a job that waits in a queue. The lag excludes them."`
 }
@@ -157,6 +179,7 @@ func (s *Server) listGroups(ctx context.Context, in *listGroupsInput) (*GroupLis
 		summary, total := &out.Groups[i], g.Total()
 		summary.GroupMembership, summary.Members = newGroupMembership(g.Summary), g.Members
 		summary.Lag, summary.LagSeconds = unlessNegative(total.Records), unlessNegative(total.Seconds)
+		summary.PartialLag = newPartialLag(total)
 		for _, t := range g.Topics {
 			summary.Topics = append(summary.Topics, t.Topic)
 		}
@@ -187,10 +210,11 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	total := g.Totals()
+	total, trend := g.Totals()
 	out := &Group{
-		GroupMembership: newGroupMembership(g.Summary()), Trend: newTrend(total.Trend),
-		Epoch: g.Epoch, Coordinator: g.Coordinator, Shard: g.Shard, Lag: unlessNegative(total.Lag), LagSeconds: total.LagSeconds,
+		GroupMembership: newGroupMembership(g.Summary()), Trend: newTrend(trend), PartialLag: newPartialLag(total),
+		Epoch: g.Epoch, Coordinator: g.Coordinator, Shard: g.Shard,
+		Lag: unlessNegative(total.Records), LagSeconds: unlessNegative(total.Seconds),
 	}
 	if g.Undoable != nil {
 		out.Undoable = new(newGroupChange(g.Undoable))
@@ -203,10 +227,15 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 		})
 	}
 	for _, p := range g.Partitions {
+		known, maxLag := p.KnownLag(), int64(0)
+		if p.LacksCommit() {
+			maxLag = p.Lag
+		}
 		out.Partitions = append(out.Partitions, GroupPartition{
+			PartialLag: newPartialLag(known), MaxLag: maxLag,
 			Trend: newTrend(p.Trend), Topic: p.Topic, Partition: p.Partition, MemberID: p.MemberID,
 			CommittedOffset: unlessNegative(Offset(p.Committed)), LogStartOffset: Offset(p.LogStart), HighWatermark: unlessNegative(Offset(p.LagEnd())),
-			LogEndOffset: (*Offset)(p.LogEnd), Lag: unlessNegative(p.Lag), LagSeconds: p.LagSeconds, Expired: p.Expired,
+			LogEndOffset: (*Offset)(p.LogEnd), Lag: unlessNegative(known.Records), LagSeconds: p.LagSeconds, Expired: p.Expired,
 		})
 	}
 	for _, r := range g.Rebalances {

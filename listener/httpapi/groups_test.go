@@ -83,8 +83,31 @@ func TestGroupIsDescribed(t *testing.T) {
 		require.Equal(t, []string{"reset", "delete"}, g.Actions)
 
 		listed := call[GroupList](f, http.MethodGet, "/groups", "").Groups
-		require.Equal(t, []GroupSummary{{g.GroupMembership, 1, []string{"t"}, new(int64(2)), listed[0].LagSeconds}}, listed)
+		require.Equal(t, []GroupSummary{{g.GroupMembership, PartialLag{}, 1, []string{"t"}, new(int64(2)), listed[0].LagSeconds}}, listed)
 		require.InDelta(t, *g.LagSeconds, *listed[0].LagSeconds, 600)
+	}
+}
+
+func TestLagWithoutACommitIsUnknown(t *testing.T) {
+	for shard := range uint32(2) {
+		f := newGroupFixture(t)
+		f.addGroups(2)
+		call[noContent](f, http.MethodDelete, "/groups/g0", "")
+		name, path := f.groupOn(shard)
+		call[noContent](f, http.MethodPut, path+"/offsets/t", `{"offsets":[{"partition":0,"offset":1}]}`)
+		f.joinGroup(name, "t")
+
+		g := call[Group](f, http.MethodGet, path, "")
+		p := g.Partitions[1]
+		require.Equal(t, []string{"no_commit", "no_commit"}, []string{g.Outlook, p.Outlook})
+		require.Equal(t, []*int64{nil, nil}, []*int64{g.Lag, p.Lag})
+		require.Equal(t, []*float64{nil, nil}, []*float64{g.LagSeconds, p.LagSeconds})
+		require.Equal(t, []int64{2, 0, 2}, []int64{g.MinLag, p.MinLag, p.MaxLag})
+
+		first := call[GroupList](f, http.MethodGet, "/groups?sort=lag", "").Groups[0]
+		require.Equal(t, name, first.Name, "the known part of its lag ranks it above a group without lag")
+		require.Nil(t, first.Lag)
+		require.Equal(t, PartialLag{MinLag: 2, MinLagSeconds: first.MinLagSeconds, PartitionsWithoutCommit: 1}, first.PartialLag)
 	}
 }
 
@@ -154,6 +177,7 @@ func TestGroupsWithDeadNode(t *testing.T) {
 	f := newGroupFixture(t)
 	local, localPath := f.groupOn(0)
 	remote, remotePath := f.groupOn(1)
+	call[noContent](f, http.MethodPut, localPath+"/offsets/t", `{"offsets":[{"partition":0,"offset":0}]}`)
 	f.joinGroup(local, "t")
 	f.joinGroup(remote, "t")
 	f.Peers["n2"].Down = true
@@ -173,6 +197,7 @@ func TestGroupsOfOlderRelease(t *testing.T) {
 	f := newGroupFixture(t)
 	f.Peers["n2"].Unimplemented = []string{"ProbePartitions", "GetGroupSummaries", "GetGroupReport"}
 	name, path := f.groupOn(1)
+	call[noContent](f, http.MethodPut, path+"/offsets/t", `{"offsets":[{"partition":0,"offset":0},{"partition":1,"offset":0}]}`)
 	f.joinGroup(name, "t")
 	g := call[Group](f, http.MethodGet, path, "")
 	require.Equal(t, new(int64(5)), g.Lag)
@@ -197,7 +222,7 @@ func TestGroupsHideWhatCallerMayNotDescribe(t *testing.T) {
 	require.Empty(t, g.Actions)
 	list := call[GroupList](f, http.MethodGet, "/groups", "")
 	require.Equal(t, 1, list.Total)
-	require.Equal(t, []GroupSummary{{g.GroupMembership, 1, []string{"visible"}, new(int64(0)), new(0.0)}}, list.Groups)
+	require.Equal(t, []GroupSummary{{g.GroupMembership, PartialLag{}, 1, []string{"visible"}, new(int64(0)), new(0.0)}}, list.Groups)
 	for i := range 20 {
 		f.joinGroup(fmt.Sprint("hidden-", i), "t")
 	}

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 export type NodeId = "n1" | "n2" | "n3";
 
 interface Environment {
-  nodes: Record<NodeId, { url: string; grpc: string }>;
+  nodes: Record<NodeId, { url: string; grpc: string; kafka: string }>;
   binary: string;
   prometheus: string;
   control: string;

@@ -36,10 +36,14 @@ groups:
           summary: "Consumer group {{ $labels.consumer_group }} is lagging on topic {{ $labels.topic }}"
           description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}Group {{ $labels.consumer_group }} has a lag of {{ $value | humanize }} records on partition {{ $labels.partition }} of topic {{ $labels.topic }}. The lag has been above 1000 for 5 minutes.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagHigh.md
-      # Unlike ConsumerLagHigh, this alert also detects a consumer that has stopped on a quiet topic.
+      # Unlike ConsumerLagHigh, this alert also detects a consumer that has stopped on a quiet topic, and one that is
+      # stuck before its first commit. The lag of the latter is unknown, but is at least the wait of a record that arrived later.
       - alert: ConsumerLagSecondsHigh
         expr: |
-          max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m]) or streamhouse_consumer_lag_seconds) > 300
+          max by (job, topic, consumer_group) (
+            last_over_time(streamhouse_consumer_lag_seconds[1m]) or streamhouse_consumer_lag_seconds
+            or last_over_time(streamhouse_consumer_first_commit_wait_seconds[1m]) or streamhouse_consumer_first_commit_wait_seconds
+          ) > 300
           or
           -1 * max by (job, topic, consumer_group) (
             ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"} and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
@@ -55,7 +59,7 @@ groups:
           severity: warning
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} is late on topic {{ $labels.topic }}"
-          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}The oldest record of topic {{ $labels.topic }} that group {{ $labels.consumer_group }} has not read is {{ $value | humanizeDuration }} old. The age has been above 5 minutes for 5 minutes.{{ end }}"
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}The oldest record of topic {{ $labels.topic }} that group {{ $labels.consumer_group }} has not read is at least {{ $value | humanizeDuration }} old. The age has been above 5 minutes for 5 minutes.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagSecondsHigh.md
       # This is a rate rather than a ratio, because no metric counts successful requests.
       - alert: ConsumeErrorsHigh

@@ -47,6 +47,18 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
         exp_samples: [{labels: '{alertname="ConsumerLagHigh"}', value: 1}]
 
+  - name: only a consumer that leaves new records waiting alerts before its first commit
+    interval: 15s
+    input_series:
+      - series: 'streamhouse_consumer_partitions_without_commit{job="streamhouse",instance="n1:8080",topic="orders",consumer_group="tailer"}'
+        values: '1x60'
+      - series: 'streamhouse_consumer_first_commit_wait_seconds{job="streamhouse",instance="n1:8080",topic="orders",consumer_group="stuck"}'
+        values: '0+15x60'
+    promql_expr_test:
+      - eval_time: 11m
+        expr: count by (alertname, consumer_group) (ALERTS{alertname=~"ConsumerLag.*",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="ConsumerLagSecondsHigh",consumer_group="stuck"}', value: 1}]
+
   - name: a short peak
     interval: 15s
     input_series:
@@ -81,7 +93,7 @@ tests:
           - exp_labels: {severity: warning, job: streamhouse, topic: orders, consumer_group: billing}
             exp_annotations:
               summary: "Consumer group billing is late on topic orders"
-              description: "The oldest record of topic orders that group billing has not read is 10m 30s old. The age has been above 5 minutes for 5 minutes."
+              description: "The oldest record of topic orders that group billing has not read is at least 10m 30s old. The age has been above 5 minutes for 5 minutes."
               runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagSecondsHigh.md
       - eval_time: 14m
         alertname: ConsumerLagSecondsHigh

@@ -6,12 +6,12 @@ import { Action } from "../../components/dialog";
 import { Page, Stat, Stats } from "../../components/layout";
 import { Panels, useDashboard } from "../../components/panel";
 import { Loaded } from "../../components/states";
-import { count, duration, perSecond, plural, unknown } from "../../format";
+import { duration, perSecond, unknown } from "../../format";
 import { href, navigate } from "../../router";
 import { Blockers } from "../transactions/blockers";
-import { lagTime, outlooks, StateBadge } from "./badges";
+import { lagAge, lagRecords, outlooks, StateBadge } from "./badges";
 import { Members, Rebalances } from "./members";
-import { Diagnosis, PartitionLags } from "./partitions";
+import { Diagnosis, PartitionLags, UnknownLag } from "./partitions";
 import { ResetOffsets } from "./reset";
 import { DeletedGroup, UndoNotice } from "./undo";
 
@@ -54,9 +54,9 @@ export function GroupPage({ name }: { name: string }): VNode {
             <div class="card">
               <Stats>
                 <Stat label="Lag in time" note="Age of the oldest unread record">
-                  {lagTime(g.lag_seconds)}
+                  {lagAge(g)}
                 </Stat>
-                <Stat label="Lag in records">{leaderless(g) > 0 ? unknown : count(g.lag)}</Stat>
+                <Stat label="Lag in records">{lagRecords(g)}</Stat>
                 <Stat label="Written">{perSecond(g.produce_rate)}</Stat>
                 <Stat label="Read" note="By committed offsets">
                   {perSecond(g.consume_rate)}
@@ -65,11 +65,7 @@ export function GroupPage({ name }: { name: string }): VNode {
                   {catchUp(g)}
                 </Stat>
               </Stats>
-              {leaderless(g) > 0 && (
-                <p class="notice warning">
-                  The lag of {plural(leaderless(g), "partition")} is unknown, because no leader responded.
-                </p>
-              )}
+              <UnknownLag group={g} />
               <Blockers topics={g.partitions.map((p) => p.topic)} group={g.name} />
               <Diagnosis group={g} />
             </div>
@@ -84,10 +80,8 @@ export function GroupPage({ name }: { name: string }): VNode {
   );
 }
 
-const leaderless = (g: Group): number => g.partitions.filter((p) => p.lag === undefined).length;
-
 function catchUp(g: Group): string {
   if (g.outlook === "caught_up") return "Caught up";
   if (g.catch_up_seconds !== undefined) return `In ${duration(Math.ceil(g.catch_up_seconds))}`;
-  return g.outlook === "unknown" ? unknown : "Not at this rate";
+  return ["unknown", "no_commit", "catching_up"].includes(g.outlook) ? unknown : "Not at this rate";
 }

@@ -10,7 +10,7 @@ import { Command, Text } from "../../components/text";
 import { count } from "../../format";
 import { href } from "../../router";
 import { useRestricted, useSession } from "../../session";
-import { LagTime, StateBadge } from "./badges";
+import { lagRecords, LagAge, OutlookBadge, StateBadge } from "./badges";
 
 const shownTopics = 3;
 
@@ -33,15 +33,23 @@ const columns: Column<GroupSummary>[] = [
       </a>
     ),
   },
-  { title: "State", secondary: true, cell: (g) => <StateBadge state={g.state} /> },
+  {
+    title: "State",
+    secondary: true,
+    cell: (g) => (
+      <>
+        <StateBadge state={g.state} /> {!!g.partitions_without_commit && <OutlookBadge outlook="no_commit" />}
+      </>
+    ),
+  },
   {
     title: "Topics",
     secondary: true,
     cell: (g) => <TopicNames topics={g.topics} />,
   },
   { title: "Members", kind: "number", secondary: true, cell: (g) => count(g.members) },
-  { title: "Lag in records", kind: "number", cell: (g) => count(g.lag) },
-  { title: "Lag in time", kind: "number", sort: "lag", cell: (g) => <LagTime seconds={g.lag_seconds} /> },
+  { title: "Lag in records", kind: "number", cell: lagRecords },
+  { title: "Lag in time", kind: "number", sort: "lag", cell: (g) => <LagAge lag={g} /> },
 ];
 
 export function GroupTable({ list, sort }: { list: GroupList; sort?: string }): VNode {

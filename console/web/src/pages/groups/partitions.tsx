@@ -4,18 +4,18 @@ import { Card, Meter } from "../../components/layout";
 import { Empty } from "../../components/states";
 import { Table, type Column } from "../../components/table";
 import { Text } from "../../components/text";
-import { approximate, count, duration, plural, unknown } from "../../format";
+import { approximate, duration, plural, unknown } from "../../format";
 import { href } from "../../router";
-import { lagTime, LagTime, notableLagSeconds, OutlookBadge } from "./badges";
+import { lagAge, lagRecords, LagAge, leastSeconds, notableLagSeconds, OutlookBadge } from "./badges";
 
 /** slowestFirst keeps partitions with a normal lag in their natural order, so that rows do not jump on each refresh. */
 function slowestFirst(partitions: GroupPartition[]): GroupPartition[] {
-  const weight = (p: GroupPartition): number => (isBehind(p) ? (p.lag_seconds ?? notableLagSeconds) : 0);
+  const weight = (p: GroupPartition): number => (isBehind(p) ? leastSeconds(p) || notableLagSeconds : 0);
   return partitions.toSorted((a, b) => weight(b) - weight(a));
 }
 
 function isBehind(p: GroupPartition): boolean {
-  return (p.lag_seconds ?? 0) >= notableLagSeconds || p.outlook === "stalled" || p.outlook === "falling_behind";
+  return leastSeconds(p) >= notableLagSeconds || p.outlook === "stalled" || p.outlook === "falling_behind";
 }
 
 /** unreadHref links to the first record that the group has not committed. A stuck consumer is often failing on it. */
@@ -34,6 +34,9 @@ function explain(group: Group, p: GroupPartition): string {
   const owner = ownerOf(group, p);
   if (group.members.length === 0) return "The group has no members, so nothing reads it.";
   if (owner === undefined) return "No member is assigned to it.";
+  if (p.partitions_without_commit) {
+    return `Its consumer ${owner} has never committed here, although ${plural(p.min_lag ?? 0, "record has", "records have")} arrived since it started.`;
+  }
   const rates = `${approximate(p.consume_rate)} records per second while ${approximate(p.produce_rate)} arrive`;
   switch (p.outlook) {
     case "stalled":
@@ -58,7 +61,7 @@ export function Diagnosis({ group }: { group: Group }): VNode | null {
     <p class="notice warning diagnosis">
       <strong>
         Partition {slowest.partition} of <Text>{slowest.topic}</Text> is the slowest
-        {slowest.lag_seconds === undefined ? "" : `, ${lagTime(slowest.lag_seconds)} behind`}.
+        {leastSeconds(slowest) >= 1 && `, ${lagAge(slowest)} behind`}.
       </strong>{" "}
       <Text>{explain(group, slowest)}</Text>{" "}
       {others > 0 && `${plural(others, "other partition is", "other partitions are")} behind too. `}
@@ -67,8 +70,31 @@ export function Diagnosis({ group }: { group: Group }): VNode | null {
   );
 }
 
+/** UnknownLag says why the lag of a group is unknown, if it is. */
+export function UnknownLag({ group }: { group: Group }): VNode {
+  const leaderless = group.partitions.filter((p) => p.high_watermark === undefined).length;
+  const uncommitted = group.partitions_without_commit ?? 0;
+  const records = group.partitions.reduce((sum, p) => sum + (p.max_lag ?? 0), 0);
+  return (
+    <>
+      {leaderless > 0 && (
+        <p class="notice warning">
+          The lag of {plural(leaderless, "partition")} is unknown, because no leader responded.
+        </p>
+      )}
+      {uncommitted > 0 && (
+        <p class="notice neutral">
+          The lag of {plural(uncommitted, "partition")} is unknown, because the group has never committed an offset
+          there. A consumer that starts at the end has nothing to commit until a record arrives. One that starts at the
+          beginning has up to {plural(records, "record")} to read, and may be stuck if this lasts.
+        </p>
+      )}
+    </>
+  );
+}
+
 export function PartitionLags({ group }: { group: Group }): VNode {
-  const longest = group.partitions.reduce((max, p) => Math.max(max, p.lag_seconds ?? 0), notableLagSeconds);
+  const longest = group.partitions.reduce((max, p) => Math.max(max, leastSeconds(p)), notableLagSeconds);
   const columns: Column<GroupPartition>[] = [
     {
       title: "Partition",
@@ -83,12 +109,12 @@ export function PartitionLags({ group }: { group: Group }): VNode {
       kind: "number",
       cell: (p) => (
         <span class="with-meter">
-          <LagTime seconds={p.lag_seconds} />
-          <Meter fraction={(p.lag_seconds ?? 0) / longest} tone={isBehind(p) ? "warning" : "neutral"} />
+          <LagAge lag={p} />
+          <Meter fraction={leastSeconds(p) / longest} tone={isBehind(p) ? "warning" : "neutral"} />
         </span>
       ),
     },
-    { title: "Lag in records", kind: "number", cell: (p) => count(p.lag) },
+    { title: "Lag in records", kind: "number", cell: lagRecords },
     { title: "Trend", secondary: true, cell: (p) => <OutlookBadge outlook={p.outlook} /> },
     { title: "Written/s", kind: "number", secondary: true, cell: (p) => approximate(p.produce_rate) },
     { title: "Read/s", kind: "number", secondary: true, cell: (p) => approximate(p.consume_rate) },
