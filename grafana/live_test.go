@@ -297,9 +297,11 @@ func (l *liveTest) exportedLabels(t *testing.T) map[string]map[string]bool {
 	require.NoError(t, err)
 	out := map[string]map[string]bool{ // A small, healthy cluster lacks these series.
 		"ALERTS": {"alertname": true, "alertstate": true, "severity": true, "job": true, "limit": true},
-		"streamhouse_consumer_lag_omitted_records": {"topic": true, "consumer_group": true},
-		"streamhouse_compaction_blocked_segments":  {"job": true, "topic": true},
-		"streamhouse_history_lost_segments":        {"job": true, "topic": true, "partition": true, "offsets": true, "page": true},
+		"streamhouse_consumer_lag_omitted_records":       {"topic": true, "consumer_group": true},
+		"streamhouse_consumer_partitions_without_commit": {"job": true, "topic": true, "consumer_group": true},
+		"streamhouse_consumer_first_commit_wait_seconds": {"job": true, "topic": true, "consumer_group": true},
+		"streamhouse_compaction_blocked_segments":        {"job": true, "topic": true},
+		"streamhouse_history_lost_segments":              {"job": true, "topic": true, "partition": true, "offsets": true, "page": true},
 	}
 	for _, s := range series {
 		name := string(s[model.MetricNameLabel])
