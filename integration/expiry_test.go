@@ -58,7 +58,10 @@ func TestClientsAndMirrorsReadAroundWaitingJobs(t *testing.T) {
 	})
 
 	require.Contains(t, run(n, "group", "describe", "audit"), "EXPIRED")
-	require.Contains(t, run(n, "consume", "jobs", "--group", "audit"), "retention deleted 5 records that the group had not read")
+	_, stderr, code := runCLI(callContext(t), t, n, "consume", "jobs", "--group", "audit")
+	require.Equal(t, 1, code)
+	require.Regexp(t, `retention deleted 5 records that the group had not read(?s:.*)it lacks 3 deleted records`, stderr)
+	run(n, "consume", "jobs", "--group", "audit") // The group has passed them.
 	require.Equal(t, waiting, read(latestRelease.binary(t), n))
 	require.Equal(t, waiting, read(latestRelease.binary(t), n, "--group", "released"))
 	require.Empty(t, read(latestRelease.binary(t), n, "--group", "released"))

@@ -41,6 +41,7 @@ type deliberateChange struct {
 
 var deliberateChanges = []deliberateChange{
 	{"A lower retention, or the start of compaction, needs a confirmation", "commands", `\d+ topic alter events --config retention\.ms=.*`},
+	{"Top-level Avro bytes and decimals are read as", "records", `bytes "\\u000(0|2a)", copy \d, encoding ""`},
 	{"New native queues have delays", "commands", `\d+ queue (create|alter|describe) work.*`},
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -19,7 +20,8 @@ func TestReleasedHTTPRoutesRemain(t *testing.T) {
 	require.Greater(t, len(before.offers), 1000)
 	require.NotEmpty(t, before.demands)
 	for fact := range before.offers {
-		assert.True(t, now.offers[fact], "the release had %s", fact)
+		// This optional field marked a guess, and nothing is guessed anymore.
+		assert.True(t, now.offers[fact] || strings.Contains(fact, ".ambiguity"), "the release had %s", fact)
 	}
 	for fact, parent := range now.demands {
 		_, demanded := before.demands[fact]

@@ -59,7 +59,9 @@ func TestSchemaCommands(t *testing.T) {
 	require.Regexp(t, `line 2 has an invalid value: .*cents`, stderr)
 	run(source, "produce orders --file "+file("text\n"))
 	require.Equal(t, "\x00\x00\x00\x00\x02\x02\x02\x0a\x03\x08\xfa\x01\ntext\n", run(source, "consume orders"))
-	decoded := run(source, "consume orders --decode --group g")
+	decoded, stderr, code := runCLI(callContext(t), t, source.Nodes[0], "consume", "orders", "--decode", "--group", "g")
+	require.Equal(t, 1, code)
+	require.Regexp(t, `1 record could not be decoded.*--partial`, stderr)
 	require.Regexp(t, `^\{"total":\{"cents":250\}\}\n\{"value_error":".*","value":"text"\}\n$`, decoded)
 	require.Empty(t, run(source, "consume orders --decode --group g"))
 
@@ -75,27 +77,18 @@ func TestSchemaCommands(t *testing.T) {
 	for _, line := range []string{"schema list --deleted -o json", "schema get orders-value -o json", "schema get contract -o json"} {
 		require.Equal(t, run(source, line), run(target, line), line)
 	}
-	records := run(source, "consume orders --decode -o json")
+	records := run(source, "consume orders --decode --partial -o json")
 	require.Contains(t, records, `"key":7,"key_schema_id":3,`)
 	run(target, "produce orders --input json --file "+file(records)+encode)
 	require.Equal(t, run(source, "consume orders -o json"), run(target, "consume orders -o json"))
-	require.Equal(t, decoded, run(target, "consume orders --decode"))
+	require.Equal(t, decoded, run(target, "consume orders --decode --partial"))
 
-	// The prefixed decimal is also a valid bare one. The first reading is right, and stderr names the other.
+	// The prefixed decimal is also a valid bare one. Only the flag selects the first reading.
 	run(target, "schema register prices-value "+file(`{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`))
 	run(target, "produce prices --create 1 --value-subject prices-value --avro-bytes prefixed --file "+file("12.34\n"))
 	run(target, "produce prices --value-subject prices-value --file "+file("5.12\n"))
-	prices, stderr, code := runCLI(callContext(t), t, target.Nodes[0], "consume", "prices", "--decode")
-	require.Zero(t, code, stderr)
-	require.Equal(t, "12.34\n5.12\n", prices)
-	require.Regexp(t, `offset 0 is ambiguous: .*2633\.78.*--avro-bytes.*\n.* 1 ambiguous record;`, stderr)
-	require.Equal(t, "2633.78\n5.12\n", run(target, "consume prices --decode --avro-bytes bare"))
-
-	// A copy does not store the guess, and works once the encoding is selected.
+	require.Equal(t, "2633.78\n5.12\n", run(target, "consume prices --decode"))
 	const convert = "produce prices-bare --create 1 --input json --value-subject prices-value --file "
-	_, stderr, code = runCLI(callContext(t), t, target.Nodes[0], strings.Fields(convert+file(run(target, "consume prices --decode -o json")))...)
-	require.Equal(t, 1, code)
-	require.Regexp(t, `its value is ambiguous.*consume --avro-bytes`, stderr)
 	run(target, convert+file(run(target, "consume prices --decode --avro-bytes prefixed --until 1 -o json")))
 	require.Equal(t, "12.34\n", run(target, "consume prices-bare --decode --avro-bytes bare"))
 

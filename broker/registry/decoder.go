@@ -31,10 +31,6 @@ type Decoded struct {
 	// JSON is nil if Problem says why the data could not be decoded.
 	JSON    []byte
 	Problem string
-	// Ambiguity gives both readings if the data is valid in both encodings of Avro's bytes.
-	Ambiguity string
-	// OtherJSON is the second reading of ambiguous data. It is nil if there is none, or if it exceeds MaxDecodedBytes.
-	OtherJSON []byte
 }
 
 // Decoder decodes the keys or values of a topic for one caller. It is safe for concurrent use.
@@ -113,10 +109,7 @@ func (d *Decoder) decode(ctx context.Context, hint Subject, data, header []byte)
 	}
 	parsed, err := d.registry.Parsed(ctx, found.schema)
 	if err == nil {
-		out.JSON, out.Ambiguity, err = d.avroBytes.Decode(parsed, payload, MaxDecodedBytes)
-	}
-	if out.Ambiguity != "" {
-		out.OtherJSON, _, _ = avro.OtherEncoding(parsed).Decode(parsed, payload, MaxDecodedBytes) // The first reading stays valid if this one fails.
+		out.JSON, err = d.avroBytes.Decode(parsed, payload, MaxDecodedBytes)
 	}
 	switch {
 	case errors.Is(err, schema.ErrOutputTooLarge):

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,7 @@ type consumeFlags struct {
 	partition                   int32
 	limit                       int64
 	follow, uncommitted, decode bool
-	export                      bool
+	export, partial, exhaustive bool
 	avroBytes                   avro.BytesEncoding
 }
 
@@ -39,16 +40,24 @@ With -o value (the default), it prints only the value of each record, one per li
 Without --uncommitted, it omits aborted records, and a partition ends before its oldest
 open transaction.
 
-With --export, it prints the lines of -o json, each with the topic's number of partitions.
-"produce --import" writes them to another topic, and keeps every record in its partition.
+With a time in --from or --until, it prints only the records whose timestamps are in that
+range, wherever they are in a partition. Use offsets to get a contiguous range.
+
+If the output is incomplete, the command prints every record that it has and then exits
+with 1. That happens if it passes deleted or undecodable records, or if no leader confirms
+the end of a partition. With --partial, it exits with 0.
+
+With --export, it prints the lines of -o json, each with the topic's number of partitions
+and the field "more", which is false in the last line of a complete export. "produce --import"
+writes them to another topic, and keeps every record in its partition.
 
 With --decode, it prints keys and values as JSON, using the schemas that their IDs name. A
 record that cannot be decoded is printed as bytes with the reason, and reading continues.
-A record that is valid in both encodings of --avro-bytes is reported on stderr.
 
 With --group, the command joins the consumer group. Several instances share the partitions,
 and each resumes from the group's committed offsets. With --group and --partition, it reads
-only that partition, and the group must have no members.
+only that partition, and the group must have no members. --from can rewind the group, but
+only "group reset" can make it skip unread records. A time selects only where it starts.
 
 If stdout is a pipe, only the records that the downstream program has processed are
 committed. If that program exits early, the exit code is 1 and the next run starts at the
@@ -80,7 +89,9 @@ first uncommitted record. To read a limited number of records, use --max instead
 	fl.BoolVar(&f.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions")
 	fl.BoolVar(&f.decode, "decode", false, "decode keys and values with the schema registry, and print them as JSON")
 	fl.BoolVar(&f.export, "export", false, "print the records for produce --import; implies -o json")
-	avroBytesFlag(fl, &f.avroBytes, "detect it")
+	fl.BoolVar(&f.partial, "partial", false, "exit with 0 even if the output is incomplete")
+	fl.BoolVar(&f.exhaustive, "exhaustive", false, "with a time in --until, read each partition to its end to find very late records")
+	avroBytesFlag(fl, &f.avroBytes, "bare")
 	return cmd
 }
 
@@ -88,6 +99,7 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 	j := &consume.Job{
 		Topic: topic, Group: f.group, Limit: f.limit, Follow: f.follow, Export: f.export, Timeout: f.timeout,
 		From: client.LogStart, Until: client.LogEnd, FromCommitted: f.group != "" && f.from == "",
+		Partial: f.partial, Exhaustive: f.exhaustive,
 	}
 	var err error
 	if f.from != "" {
@@ -96,13 +108,21 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 		}
 	}
 	if f.until != "" {
-		if j.Until, err = parsePosition("--until", f.until); err != nil {
+		if j.Until, err = parsePosition("--until", untilToday(j.From, f.until, time.Now())); err != nil {
 			return nil, err
 		}
 	}
+	_, untilTime := j.Until.Time()
 	switch {
 	case f.until != "" && f.follow:
 		return nil, usagef("--until and --follow are mutually exclusive")
+	case consume.Reversed(j.From, j.Until) && f.from != "":
+		return nil, usagef("--until %s is before --from %s", f.until, f.from)
+	case untilTime && f.group != "":
+		return nil, usagef("--until %s: a group would commit past the records outside a range of time; "+
+			"omit --group, or pass an offset to --until with --partition", f.until)
+	case f.exhaustive && !untilTime:
+		return nil, usagef("--exhaustive requires a time in --until")
 	case f.export && cmd.Flags().Changed("output") && f.format != output.JSON:
 		return nil, usagef("--export cannot be combined with -o %s, because an export is JSON", f.format)
 	case f.avroBytes != avro.Unselected && !f.decode:
@@ -122,18 +142,27 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 	return j, nil
 }
 
-// noteGroupPosition prints a note if the group does not exist, or if it will silently pass expired records.
+// untilToday adds today's date to a time of day that ends a range which starts today. At noon, the most recent 17:00
+// would otherwise precede a start at 09:00.
+func untilToday(from client.Position, until string, now time.Time) string {
+	today := now.Format(time.DateOnly)
+	start, ok := from.Time()
+	if !ok || start.In(now.Location()).Format(time.DateOnly) != today || !strings.Contains(until, ":") {
+		return until
+	}
+	if _, err := client.ParsePosition(today+" "+until, now); err != nil {
+		return until
+	}
+	return today + " " + until
+}
+
+// noteGroupPosition prints a note if the group does not exist.
 func (a *app) noteGroupPosition(ctx context.Context, admin *client.Admin, j *consume.Job) {
 	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
-		g, err := admin.DescribeGroup(ctx, j.Group)
+		_, err := admin.DescribeGroup(ctx, j.Group)
 		if errors.Is(err, client.ErrGroupNotFound) {
 			closest := suggest(j.Group, l.list(ctx, groupKind).names)
 			a.logf("%s", missingText(typedName{groupKind, j.Group}, "does not exist yet, so it has no committed offsets", closest))
-		}
-		for _, p := range g.Partitions {
-			if j.FromCommitted && p.Topic == j.Topic && p.Expired > 0 {
-				a.logf("partition %d: retention deleted %s that the group had not read", p.Partition, output.Count(p.Expired, "record"))
-			}
 		}
 	})
 }
@@ -147,12 +176,5 @@ func (a *app) consume(ctx context.Context, cl *client.Client, c *consumeFlags, j
 		decoder = serde.NewDecoder(client.NewAdmin(cl), c.timeout, c.avroBytes)
 	}
 	sink := lines.NewSink(a.stdout, c.format, j.Limit, j.Group != "", decoder)
-	ambiguous := lines.Ambiguities{Logf: a.logf}
-	sink.OnAmbiguity(ambiguous.Add)
-	err := consume.Run(ctx, cl, j, sink, a.logf)
-	ambiguous.Summarize()
-	if n := sink.Undecoded(); n > 0 {
-		a.logf("%s could not be decoded; the output has the bytes and the reason", output.Count(n, "record"))
-	}
-	return err
+	return consume.Run(ctx, cl, j, sink, a.logf)
 }

@@ -60,8 +60,9 @@ func TestDumpSaysIfItMayLackKeys(t *testing.T) {
 
 	s := newUpdatedShell(t, "b")
 	s.ok("", "consume", "t")
-	r = s.run("", "consume", "t", "--until", "3")
-	require.Equal(t, exitOK, r.code)
-	require.Equal(t, "a\nc\n", r.stdout)
+	require.Equal(t, "a\nc\n", s.ok("", "consume", "t", "--until", "3"))
+	r = s.run("", "consume", "t", "--until", "3", "--export")
+	require.Equal(t, exitFailed, r.code)
+	require.Equal(t, []bool{true, true}, moreOf(t, r.stdout))
 	require.Contains(t, r.stderr, "may lack the keys")
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,7 +22,7 @@ var errNoLeader = clienttest.Error(codes.Unavailable, streamhousev1.ErrorReason_
 
 func TestConsumePositions(t *testing.T) {
 	s := newShell(t, "t")
-	s.ok("a\nb\nc\nd\ne\n", "produce", "t")
+	s.writeAt("t", slices.Repeat([]time.Time{time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}, 5)...)
 	for args, want := range map[string]string{
 		"":                                "a b c d e",
 		"--from beginning":                "a b c d e",
@@ -97,8 +98,10 @@ func TestConsumeGroup(t *testing.T) {
 
 	s.cluster.Trim("t", 0, 3)
 	r := s.run("", "consume", "t", "--group", "g")
-	require.Equal(t, exitOK, r.code)
+	require.Equal(t, exitFailed, r.code)
 	require.Equal(t, "d\n", r.stdout)
+	require.Contains(t, r.stderr, "the output is incomplete: it lacks 1 deleted record; pass --partial to accept that\n")
+	require.EqualValues(t, 4, s.cluster.Offset("g", "t", 0))
 	require.Contains(t, r.stderr, "partition 0: records 2 to 2 were deleted; resuming at 3\n")
 }
 
@@ -127,10 +130,22 @@ func TestConsumeWithoutLeader(t *testing.T) {
 			}
 			return nil
 		}
-		r := s.run("", "consume", "t", "--timeout", "6s")
-		require.Equal(t, exitOK, r.code, r.stderr)
-		require.Equal(t, "a\nb\n", r.stdout)
-		require.Contains(t, r.stderr, "failed to get the end offsets; reading the records that are available: no leader (NO_LEADER)\n")
+		for flags, want := range map[string]result{
+			"":           {exitFailed, "a\nb\n", "no leader has confirmed the end: no leader (NO_LEADER); pass --partial"},
+			"--partial":  {exitOK, "a\nb\n", "the output is incomplete"},
+			"--max 1":    {exitOK, "a\n", ""},
+			"--until 1":  {exitOK, "a\n", ""},
+			"--until 3":  {exitFailed, "a\nb\n", "--partial"},
+			"--until -1": {exitFailed, "", "NO_LEADER"},
+		} {
+			r := s.run("", strings.Fields("consume t --timeout 6s "+flags)...)
+			require.Equal(t, want.code, r.code, "%s: %s", flags, r.stderr)
+			require.Equal(t, want.stdout, r.stdout, flags)
+			require.Contains(t, r.stderr, want.stderr, flags)
+		}
+		for _, flags := range []string{"", "--partial"} {
+			require.Equal(t, []bool{true, true}, moreOf(t, s.run("", strings.Fields("consume t --export --timeout 6s "+flags)...).stdout))
+		}
 	})
 }
 
@@ -151,8 +166,7 @@ func TestConsumeFromSurvivingNode(t *testing.T) {
 		r := s.run("", "consume", "t", "--timeout", "6s")
 		require.Equal(t, exitFailed, r.code)
 		require.Equal(t, "a\nb\n", r.stdout)
-		require.Contains(t, r.stderr, "failed to get the end offsets; reading the records that are available: no leader (NO_LEADER)\n")
-		require.Contains(t, r.stderr, "streamhouse: failed to read 2 partitions, starting with partition 1: no leader (NO_LEADER)\n")
+		require.Contains(t, r.stderr, "failed to read 2 partitions, starting with partition 1: no leader (NO_LEADER);")
 	})
 }
 
@@ -176,7 +190,7 @@ func TestConsumeSkipsUnreadablePartition(t *testing.T) {
 		r := s.run("", "consume", "t", "--timeout", "6s")
 		require.Equal(t, exitFailed, r.code)
 		require.Equal(t, "c\n", r.stdout)
-		require.Regexp(t, `streamhouse: (partition 0|failed to read 2 partitions, starting with partition 0): no leader \(NO_LEADER\)\n`, r.stderr)
+		require.Regexp(t, `; (partition 0|failed to read 2 partitions, starting with partition 0): no leader \(NO_LEADER\);`, r.stderr)
 	})
 }
 

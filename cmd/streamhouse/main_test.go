@@ -131,7 +131,10 @@ func (s *shell) write(topic string, r client.Record) {
 	require.NoError(s.t, err)
 	p, err := client.NewProducer(c, client.ProducerConfig{})
 	require.NoError(s.t, err)
-	r.Topic, r.Timestamp = topic, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	r.Topic = topic
+	if r.Timestamp.IsZero() {
+		r.Timestamp = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	}
 	ctx := context.WithoutCancel(s.t.Context()) // A hook of the node may still be writing when the test returns.
 	require.NoError(s.t, p.ProduceSync(ctx, &r))
 	require.NoError(s.t, p.Close(ctx))

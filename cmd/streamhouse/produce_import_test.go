@@ -48,7 +48,7 @@ func TestImportKeepsEveryRecordInItsPartition(t *testing.T) {
 	s := newShell(t)
 	fillSource(s)
 	plain, export := s.ok("", "consume", "src", "-o", "json"), s.ok("", "consume", "src", "--export")
-	require.Equal(t, plain, strings.ReplaceAll(export, `,"topic_partitions":4`, ""))
+	require.Equal(t, plain, strings.NewReplacer(`,"topic_partitions":4`, "", `,"more":true`, "", `,"more":false`, "").Replace(export))
 	edited := "\ufeff\r\n" + strings.TrimSuffix(strings.ReplaceAll(plain, "\n", "\r\n"), "\r\n")
 	for name, text := range map[string]string{"export": export, "plain": plain, "edited": edited} {
 		spoolDir := t.TempDir()

@@ -126,7 +126,11 @@ func (a *app) printDeliveries(ctx context.Context, cl *client.Client, f *receive
 		if len(deliveries) == 0 {
 			continue
 		}
-		if err := lines.WriteDeliveries(a.stdout, f.format, a.style, deliveries); err != nil {
+		err = lines.WriteDeliveries(a.stdout, f.format, a.style, deliveries)
+		if output.IsStdoutClosed(err) && f.action != "" {
+			return fmt.Errorf("stdout was closed early, so %s could not be settled", output.Count(len(deliveries), "record"))
+		}
+		if err != nil {
 			return err
 		}
 		if f.action == "" {

@@ -65,6 +65,7 @@ func BenchmarkRelease(b *testing.B) {
 	b.Run("everyday", func(b *testing.B) {
 		compareEveryday(b, "baseline: ", startStreamHouse(b, setup{}).warm(b), startStreamHouse(b, setup{binary: baseline}).warm(b))
 	})
+	b.Run("export", func(b *testing.B) { compareExportWithRelease(b, baseline) })
 	b.Run("failed-jobs", func(b *testing.B) { compareFailedJobsWithRelease(b, baseline) })
 	b.Run("failover", func(b *testing.B) { compareFailoverWithRelease(b, baseline) })
 	b.Run("fixed-rates", func(b *testing.B) { compareFixedRatesWithRelease(b, baseline) })

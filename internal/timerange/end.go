@@ -12,8 +12,8 @@ import "time"
 //  3. The uploaded records that it would skip are too many to simply read them.
 //  4. The next ProbeRecords records are all later than the range.
 //
-// A record is then missed only if it arrived more than an hour after the range, and either shares its segment with
-// current records or awaits its upload. A reader that stops early must say so.
+// A record is then missed only if it arrived more than an hour after the range, and either awaits its upload or
+// shares its segment with current records, as it may after a merge. A reader that stops early must say so.
 const (
 	// MaxDelay is how long after the end of a range a record may be uploaded, and still be found for certain.
 	MaxDelay = time.Hour

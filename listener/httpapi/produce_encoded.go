@@ -21,7 +21,7 @@ type EncodingParams struct {
 	ValueSubject string `query:"value_subject" doc:"Treats each value that is not null as JSON, encodes it with a schema of this subject, and prefixes it with the schema's ID. The caller must be allowed to read the subject."`
 	ValueVersion int32  `query:"value_version" minimum:"1" doc:"The version of value_subject. The default is the latest."`
 	ValueMessage string `query:"value_message" doc:"The Protobuf message of the values. The default is the first one."`
-	AvroBytes    string `query:"avro_bytes" enum:"bare,prefixed" doc:"Whether a length precedes a key or a value whose whole Avro schema is bytes or a decimal. The default is bare, with a sign byte before a decimal value that would be ambiguous."`
+	AvroBytes    string `query:"avro_bytes" enum:"bare,prefixed" doc:"Whether a length precedes a key or a value whose whole Avro schema is bytes or a decimal. The default is bare, with a sign byte before a decimal value that starts like a length."`
 }
 
 // encoding describes how the keys or the values of a write are encoded.

@@ -38,8 +38,6 @@ type DecodedField struct {
 	Version  int32  `json:"version,omitzero" example:"1" doc:"The version of that subject."`
 	JSON     string `json:"json,omitzero" example:"{\"id\":9007199254740993}" doc:"The content as JSON text. It is a string so that a client's parser cannot round 64-bit integers, and so that max_value_bytes can truncate it."`
 	Error    string `json:"error,omitzero" doc:"Why the data could not be decoded. Binary data can also look like a schema ID by accident."`
-
-	Ambiguity string `json:"ambiguity,omitzero" doc:"Both readings, if the data is valid in both encodings that avro_bytes can select. json may then be wrong."`
 }
 
 // Header is a name and a value that are attached to a record.
@@ -69,7 +67,7 @@ type SourceParams struct {
 // DecodeParams say how keys and values are decoded.
 type DecodeParams struct {
 	Decode      bool   `query:"decode" doc:"Adds key_decoded and value_decoded to the records that name a schema of the registry."`
-	AvroBytes   string `query:"avro_bytes" enum:"bare,prefixed" doc:"Whether a length precedes a key or a value whose whole Avro schema is bytes or a decimal. By default, both encodings are read, and data that is valid in both gets the field ambiguity."`
+	AvroBytes   string `query:"avro_bytes" enum:"bare,prefixed" doc:"Whether a length precedes a key or a value whose whole Avro schema is bytes or a decimal. The default is bare, as Confluent's serializers write it."`
 	KeyFormat   string `query:"key_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Like value_format, but for the keys."`
 	ValueFormat string `query:"value_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Decodes each value into value_decoded as a big-endian number or as text, instead of with a schema. Filters also match the result."`
 }
@@ -207,7 +205,7 @@ func decodedFieldOf(d *registry.Decoded) *DecodedField {
 		return nil
 	}
 	return &DecodedField{
-		SchemaID: d.ID, Type: string(d.Type), Subject: d.Subject, Version: d.Version, JSON: string(d.JSON), Error: d.Problem, Ambiguity: d.Ambiguity,
+		SchemaID: d.ID, Type: string(d.Type), Subject: d.Subject, Version: d.Version, JSON: string(d.JSON), Error: d.Problem,
 	}
 }
 

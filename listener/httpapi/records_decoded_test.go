@@ -166,36 +166,32 @@ func TestAvroBytesSelectsTheEncodingOfADecimal(t *testing.T) {
 	read := func(query string) []Record {
 		return call[RecordPage](f, http.MethodGet, recordsPath+"?decode=true"+query, "").Records
 	}
-	price := func(json, ambiguity string) *DecodedField {
-		return &DecodedField{SchemaID: id, Type: "AVRO", Subject: "price", Version: 1, JSON: json, Ambiguity: ambiguity}
+	price := func(json string) *DecodedField {
+		return &DecodedField{SchemaID: id, Type: "AVRO", Subject: "price", Version: 1, JSON: json}
 	}
 	records := read("")
-	require.Equal(t, price("5.12", "read as 5.12 in the encoding prefixed, but it is 2626.56 in the encoding bare"), records[0].ValueDecoded)
+	require.Equal(t, price("2626.56"), records[0].ValueDecoded)
 	require.Equal(t, records[0].ValueDecoded, records[0].KeyDecoded)
-	require.Equal(t, price("5.12", ""), records[1].ValueDecoded)
-	require.Equal(t, price("5.12", ""), read("&avro_bytes=bare")[1].KeyDecoded)
-
-	// A write does not accept the decoded form, so it cannot store a guess.
-	guess := `{"records":[{"value":"5.12","value_decoded":{"json":"5.12","ambiguity":"two readings"}}]}`
-	f.do(http.MethodPost, recordsPath+"?value_subject=price", guess).requireError(http.StatusBadRequest, "INVALID_FIELD")
+	require.Equal(t, price("5.12"), records[1].ValueDecoded)
+	require.Equal(t, price("5.12"), records[1].KeyDecoded)
 
 	records = read("&avro_bytes=prefixed")
-	require.Equal(t, price("5.12", ""), records[0].ValueDecoded)
+	require.Equal(t, price("5.12"), records[0].ValueDecoded)
 	require.Contains(t, records[1].ValueDecoded.Error, "not in the encoding prefixed")
 	f.do(http.MethodGet, recordsPath+"?decode=true&avro_bytes=other", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
 }
 
-func TestSearchComparesBothReadingsOfADecimal(t *testing.T) {
+func TestSearchComparesTheSelectedReadingOfADecimal(t *testing.T) {
 	f := newSubjectsFixture(t)
 	id := f.addVersion("price", NewSchema{Schema: `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`}).SchemaID
 	f.writeBinary(map[string]any{"key_base64": schema.Frame(id, []byte{2, 2}), "value_base64": schema.Frame(id, []byte{2, 1})})
 	search := func(filter string) string {
 		return f.do(http.MethodGet, "/topics/t/search?decode=true&"+filter, "").body
 	}
-	for _, filter := range []string{"text=5.13", "text=0.01", "text=5.14", "key=5.14", "key=0.02"} {
-		require.Contains(t, search(filter), "but it is 5.13 in the encoding bare", filter)
+	for _, filter := range []string{"text=5.13", "text=5.14", "key=5.14", "text=0.01&avro_bytes=prefixed"} {
+		require.Contains(t, search(filter), `"matches":1,`, filter)
 	}
-	for _, filter := range []string{"text=5.13&avro_bytes=prefixed", "text=0.01&avro_bytes=bare", "text=encoding", "key=5.1"} {
+	for _, filter := range []string{"text=5.13&avro_bytes=prefixed", "text=0.01", "key=0.02", "key=5.1"} {
 		require.Contains(t, search(filter), `"matches":0,"reason"`, filter)
 	}
 }

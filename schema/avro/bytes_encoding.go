@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/streamhouse/streamhouse/schema"
 )
@@ -15,7 +14,7 @@ type BytesEncoding string
 
 // The encodings.
 const (
-	// Unselected reads whichever encoding is valid, and writes Bare.
+	// Unselected reads and writes Bare.
 	Unselected BytesEncoding = ""
 	// Bare is the value itself, as Confluent's serializers write it.
 	Bare BytesEncoding = "bare"
@@ -23,55 +22,18 @@ const (
 	Prefixed BytesEncoding = "prefixed"
 )
 
-// maxReadingBytes limits each reading in the description of an ambiguity.
-const maxReadingBytes = 80
-
-// Decode is like s.Decode. If e is Unselected and the payload is valid in both encodings, ambiguity gives both readings,
-// and the caller must show it to the user.
-//
-// An ambiguous decimal is read as Prefixed, because every prefixed decimal is also a bare number, but few bare numbers
-// start with their length. Other bytes are read as Bare, which drops nothing and agrees with Confluent's deserializers.
-func (e BytesEncoding) Decode(s schema.Schema, payload []byte, maxBytes int) (json []byte, ambiguity string, err error) {
-	if n := topLevelBytes(s); n != nil {
-		if payload, ambiguity, err = e.choose(n, payload); err != nil {
-			return nil, "", err
+// Decode is like s.Decode.
+func (e BytesEncoding) Decode(s schema.Schema, payload []byte, maxBytes int) (json []byte, err error) {
+	if n := topLevelBytes(s); n != nil && e == Prefixed {
+		if payload, err = cutLength(n, payload); err != nil {
+			return nil, fmt.Errorf("the payload is not in the encoding %s: %w", e, err)
 		}
 	}
-	if json, err = s.Decode(payload, maxBytes); err != nil {
-		return nil, "", err
-	}
-	return json, ambiguity, nil
-}
-
-// OtherEncoding returns the encoding in which Unselected does not read an ambiguous payload of s.
-func OtherEncoding(s schema.Schema) BytesEncoding {
-	if n := topLevelBytes(s); n != nil && n.logical == logicalDecimal {
-		return Bare
-	}
-	return Prefixed
-}
-
-// choose returns the value that a payload of the type n stands for. The precision of a decimal rules out neither reading,
-// because writers do not always respect it.
-func (e BytesEncoding) choose(n *node, payload []byte) (value []byte, ambiguity string, err error) {
-	inner, err := cutLength(n, payload)
-	switch {
-	case err != nil && e == Prefixed:
-		return nil, "", fmt.Errorf("the payload is not in the encoding %s: %w", e, err)
-	case err != nil || e == Bare:
-		return payload, "", nil //nolint:nilerr // A payload without a valid length is bare.
-	case e == Prefixed:
-		return inner, "", nil
-	}
-	const format = "read as %s in the encoding %s, but it is %s in the encoding %s"
-	if n.logical == logicalDecimal {
-		return inner, fmt.Sprintf(format, quoteBytes(n, inner), Prefixed, quoteBytes(n, payload), Bare), nil
-	}
-	return payload, fmt.Sprintf(format, quoteBytes(n, payload), Bare, quoteBytes(n, inner), Prefixed), nil
+	return s.Decode(payload, maxBytes)
 }
 
 // Encode is like s.Encode. If e is Unselected, a decimal that would also be valid as Prefixed is extended by a sign byte.
-// Every reader of Bare gets the same number, and the byte stands for a length that is zero or negative.
+// Every reader of Bare gets the same number, and a reader that expects a length cannot take it for another.
 func (e BytesEncoding) Encode(s schema.Schema, json []byte, message string) ([]byte, error) {
 	payload, err := s.Encode(json, message)
 	n := topLevelBytes(s)
@@ -85,12 +47,6 @@ func (e BytesEncoding) Encode(s schema.Schema, json []byte, message string) ([]b
 		payload = append([]byte{byte(int8(payload[0]) >> 7)}, payload...)
 	}
 	return payload, nil
-}
-
-// WritesVerbatim reports whether Encode accepts plain bytes for s, and writes nothing but those bytes.
-func (e BytesEncoding) WritesVerbatim(s schema.Schema) bool {
-	n := topLevelBytes(s)
-	return n != nil && n.logical != logicalDecimal && e != Prefixed
 }
 
 // ForKeys returns the encoding with which keys are written. Partitioning and compaction compare the bytes of keys, so a
@@ -123,14 +79,4 @@ func cutLength(n *node, payload []byte) ([]byte, error) {
 	default:
 		return payload[size:], nil
 	}
-}
-
-// quoteBytes returns the start of a value's JSON for a message.
-func quoteBytes(n *node, value []byte) string {
-	d := decoder{limit: math.MaxInt}
-	d.bytes(n, value[:min(len(value), maxDecimalBytes+1)])
-	if len(d.out) > maxReadingBytes {
-		return string(d.out[:maxReadingBytes]) + "..."
-	}
-	return string(d.out)
 }

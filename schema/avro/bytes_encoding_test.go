@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/big"
 	"math/rand/v2"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -14,53 +13,39 @@ import (
 	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
-func TestTopLevelBytesAreReadInEitherEncoding(t *testing.T) {
+func TestTopLevelBytesAreReadInTheSelectedEncoding(t *testing.T) {
 	t.Parallel()
 	const narrow = `{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}`
 	for _, c := range []struct {
 		schema, payload string
 		// bare and prefixed hold the JSON, or a part of the error after an exclamation mark.
-		bare, prefixed, unselected string
-		ambiguous                  bool
+		bare, prefixed string
 	}{
-		{decimal, str("\x04\xd2"), `2633.78`, `12.34`, `12.34`, true},
-		{decimal, str("\xfd\xf3"), `3271.55`, `-5.25`, `-5.25`, true},
-		{decimal, str("\x00"), `5.12`, `0.00`, `0.00`, true},
-		{decimal, "\x04\xd2", `12.34`, `!the length 2, but 1 bytes follow`, `12.34`, false},
-		{decimal, "\x00", `0.00`, `!at least one byte`, `0.00`, false},
-		{decimal, "\xfb", `-0.05`, `!does not start with a length`, `-0.05`, false},
-		{narrow, str("\x04\xd2"), `2633.78`, `12.34`, `12.34`, true},
-		{narrow, str("\x7f\xff"), `2949.11`, `327.67`, `327.67`, true},
-		{`"bytes"`, str("abcd"), `"\babcd"`, `"abcd"`, `"\babcd"`, true},
-		{`"bytes"`, "abcd", `"abcd"`, `!the length -49`, `"abcd"`, false},
-		{`"bytes"`, "", `""`, `!does not start with a length`, `""`, false},
-		{array(decimal), long(1) + str("\x02\x00") + "\x00", `[5.12]`, `[5.12]`, `[5.12]`, false},
+		{decimal, str("\x04\xd2"), `2633.78`, `12.34`},
+		{decimal, str("\xfd\xf3"), `3271.55`, `-5.25`},
+		{decimal, "\x02\x58", `6.00`, `0.88`},
+		{decimal, str("\x00"), `5.12`, `0.00`},
+		{decimal, "\x04\xd2", `12.34`, `!the length 2, but 1 bytes follow`},
+		{decimal, "\x00", `0.00`, `!at least one byte`},
+		{decimal, "\xfb", `-0.05`, `!does not start with a length`},
+		{narrow, str("\x04\xd2"), `2633.78`, `12.34`},
+		{narrow, str("\x7f\xff"), `2949.11`, `327.67`},
+		{`"bytes"`, str("abcd"), `"\babcd"`, `"abcd"`},
+		{`"bytes"`, "abcd", `"abcd"`, `!the length -49`},
+		{`"bytes"`, "", `""`, `!does not start with a length`},
+		{array(decimal), long(1) + str("\x02\x00") + "\x00", `[5.12]`, `[5.12]`},
 	} {
-		for e, want := range map[avro.BytesEncoding]string{avro.Bare: c.bare, avro.Prefixed: c.prefixed, avro.Unselected: c.unselected} {
+		for e, want := range map[avro.BytesEncoding]string{avro.Bare: c.bare, avro.Prefixed: c.prefixed, avro.Unselected: c.bare} {
 			name := fmt.Sprintf("%q as %q", c.payload, e)
-			json, ambiguity, err := e.Decode(mustParse(t, c.schema), []byte(c.payload), 100)
+			json, err := e.Decode(mustParse(t, c.schema), []byte(c.payload), 100)
 			if cause, fails := strings.CutPrefix(want, "!"); fails {
 				require.ErrorContains(t, err, cause, name)
 				continue
 			}
 			require.NoError(t, err, name)
 			assert.Equal(t, want, string(json), name) //nolint:testifylint // JSONEq would ignore the digits of a decimal.
-			if c.ambiguous && e == avro.Unselected {
-				assert.Contains(t, ambiguity, c.bare+" in the encoding bare", name)
-				assert.Contains(t, ambiguity, c.prefixed+" in the encoding prefixed", name)
-			} else {
-				assert.Empty(t, ambiguity, name)
-			}
 		}
 	}
-}
-
-func TestAmbiguityOfALargeValueIsShort(t *testing.T) {
-	t.Parallel()
-	_, ambiguity, err := avro.Unselected.Decode(mustParse(t, `"bytes"`), []byte(str(strings.Repeat("\x01", 100_000))), 1<<20)
-	require.NoError(t, err)
-	require.NotEmpty(t, ambiguity)
-	require.Less(t, len(ambiguity), 300)
 }
 
 func TestOnlyDecimalValuesGetASignByte(t *testing.T) {
@@ -85,19 +70,6 @@ func TestOnlyDecimalValuesGetASignByte(t *testing.T) {
 	}
 }
 
-func TestEveryDecimalOfANarrowTypeReadsBackSilently(t *testing.T) {
-	t.Parallel()
-	s := mustParse(t, `{"type":"bytes","logicalType":"decimal","precision":4}`)
-	for i := -9999; i <= 9999; i++ {
-		want := strconv.Itoa(i)
-		payload, err := avro.Unselected.Encode(s, []byte(want), "")
-		require.NoError(t, err)
-		got, ambiguity, err := avro.Unselected.Decode(s, payload, 100)
-		require.NoError(t, err)
-		require.Equal(t, []string{want, ""}, []string{string(got), ambiguity})
-	}
-}
-
 // signed reads a big-endian two's-complement integer, as other readers of a bare decimal do.
 func signed(b []byte) *big.Int {
 	i := new(big.Int).SetBytes(b)
@@ -107,7 +79,7 @@ func signed(b []byte) *big.Int {
 	return i
 }
 
-func TestNoDecimalIsSilentlyReadAsAnother(t *testing.T) {
+func TestEveryDecimalReadsBack(t *testing.T) {
 	t.Parallel()
 	s, random := mustParse(t, `{"type":"bytes","logicalType":"decimal","precision":240}`), rand.New(rand.NewPCG(1, 2))
 	var numbers []*big.Int
@@ -132,13 +104,9 @@ func TestNoDecimalIsSilentlyReadAsAnother(t *testing.T) {
 			if e != avro.Prefixed {
 				require.Equal(t, want, signed(payload).String())
 			}
-			got, ambiguity, err := e.Decode(s, payload, 1000)
+			got, err := e.Decode(s, payload, 1000)
 			require.NoError(t, err)
-			require.Equal(t, []string{want, ""}, []string{string(got), ambiguity}, "%x as %q", payload, e)
-
-			got, ambiguity, err = avro.Unselected.Decode(s, payload, 1000)
-			require.NoError(t, err)
-			require.True(t, string(got) == want || e == avro.Bare && ambiguity != "", "%x as %q is read as %s", payload, e, got)
+			require.Equal(t, want, string(got), "%x as %q", payload, e)
 		}
 		extended[n.Sign()] += sizes[avro.Unselected] - sizes[avro.Bare]
 	}

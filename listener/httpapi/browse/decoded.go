@@ -44,7 +44,6 @@ func (l *lane) export(ctx context.Context, r *record.Record) Record {
 		if d == nil {
 			continue
 		}
-		d.OtherJSON = nil // Only filters use it, and the size of a page does not count it.
 		if l.MaxValueBytes > 0 && len(d.JSON) > l.MaxValueBytes {
 			d.JSON, out.Truncated = bytes.Clone(truncate(d.JSON, l.MaxValueBytes)), true
 		}
@@ -57,5 +56,5 @@ func decodedCost(d *registry.Decoded) int {
 	if d == nil {
 		return 0
 	}
-	return recordOverheadBytes + len(d.Subject) + len(d.JSON) + len(d.Problem) + len(d.Ambiguity)
+	return recordOverheadBytes + len(d.Subject) + len(d.JSON) + len(d.Problem)
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// Filter selects the records that meet all of its conditions. The zero Filter selects every record. Ambiguous
-// data meets a condition if either of its readings does.
+// Filter selects the records that meet all of its conditions. The zero Filter selects every record.
 type Filter struct {
 	// Key is the exact key, or nil for any key. A decoded key also matches by its JSON, or by its content if it is a string.
 	Key []byte
@@ -61,7 +60,7 @@ func (m *matcher) isDecodedKey(r *record.Record) bool {
 		return false
 	}
 	d := m.decodeKey(r)
-	return d != nil && (m.isKeyJSON(d.JSON) || m.isKeyJSON(d.OtherJSON))
+	return d != nil && m.isKeyJSON(d.JSON)
 }
 
 func (m *matcher) isKeyJSON(data []byte) bool {
@@ -77,7 +76,7 @@ func (m *matcher) hasDecodedText(decode func(*record.Record) *registry.Decoded, 
 		return false
 	}
 	d := decode(r)
-	return d != nil && (m.hasText(d.JSON) || m.hasText(d.OtherJSON))
+	return d != nil && m.hasText(d.JSON)
 }
 
 func (m *matcher) isHeader(h record.Header) bool {

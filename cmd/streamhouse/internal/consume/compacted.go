@@ -56,7 +56,8 @@ func (r *session) finished(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 	if r.job.Until != client.LogEnd {
-		r.logf("topic %s is compacted, so the output may lack the keys that were written again after --until", r.job.Topic)
+		// A range has all of its remaining records, but an export from the beginning is taken for a copy of all keys.
+		r.short.lacksKeys = r.job.Export && r.job.From == client.LogStart
 		r.rounds = nil
 		return true, nil
 	}

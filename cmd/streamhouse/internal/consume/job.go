@@ -3,12 +3,15 @@ package consume
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 )
 
 // Job describes what to read. The caller has validated it.
@@ -18,7 +21,7 @@ type Job struct {
 	Group string
 	// Partition is the only partition to read, or nil for all partitions.
 	Partition *int32
-	// From and Until are the positions to start at and to stop before.
+	// From and Until are the positions to start at and to stop before. Without a group, a time also filters the records.
 	From, Until client.Position
 	// FromCommitted makes reading start at the group's committed offsets instead of From.
 	FromCommitted bool
@@ -30,11 +33,16 @@ type Job struct {
 	Follow bool
 	// Export makes the output an export; see lines.Sink.Export.
 	Export bool
+	// Partial makes an incomplete output a success.
+	Partial bool
+	// Exhaustive makes the scan for a range of time continue to the end of each partition.
+	Exhaustive bool
 	// Timeout limits how long to wait for a response from the cluster.
 	Timeout time.Duration
 }
 
 // Run reads the records that the job selects and writes them to sink. It prints notices for the user with logf.
+// If the output is incomplete, it writes every record that it has, and then fails unless the job accepts that.
 func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf func(format string, args ...any)) error {
 	r := &session{
 		job: j, logf: logf, client: cl, admin: client.NewAdmin(cl), sink: sink,
@@ -51,12 +59,18 @@ func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf 
 		return err
 	}
 	if j.Export {
-		sink.Export(int32(len(t.Partitions)))
+		sink.Export(j.Topic, int32(len(t.Partitions)))
 	}
 	if strings.Contains(t.Config["cleanup.policy"], "compact") {
 		r.rounds = make(map[int32]*round, len(parts))
 		for _, p := range parts {
 			r.rounds[p] = new(round)
+		}
+	}
+	if j.FromCommitted {
+		r.expired = r.findExpired(ctx)
+		for _, p := range slices.Sorted(maps.Keys(r.expired)) {
+			logf("partition %d: retention deleted %s that the group had not read", p, output.Count(r.expired[p], "record"))
 		}
 	}
 	if j.Group != "" && j.Partition == nil {
@@ -65,9 +79,14 @@ func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf 
 		err = r.readPartitions(ctx, parts)
 	}
 	if j.Follow && ctx.Err() != nil && isCanceled(err) {
-		return nil // an interrupt is the normal way to stop following
+		err = nil // an interrupt is the normal way to stop following
 	}
-	return err
+	if err != nil {
+		r.writeRest(ctx)
+		return err
+	}
+	r.noteEarlyStops()
+	return r.checkComplete(ctx)
 }
 
 // partitions returns the partitions to read.

@@ -23,8 +23,10 @@ type member struct {
 	*session
 
 	parts []int32
-	// positioned holds the partitions to which --from has already been applied.
-	positioned map[client.TopicPartition]bool
+	// starts holds the offsets of --from in the partitions that have not been assigned yet. before holds the group's
+	// offsets at the time when starts was checked against them.
+	starts map[int32]int64
+	before map[int32]client.Committed
 	// rebalanced is set if a callback has run since the last check, so that the assignment may have changed.
 	rebalanced bool
 	// idleSince is when the member last had partitions, and lastDescribe is when it last called DescribeGroup.
@@ -36,19 +38,12 @@ type member struct {
 // readAsMember reads the partitions that the group assigns. Unless the job follows the topic, it stops at the current
 // end of each partition.
 func (r *session) readAsMember(ctx context.Context, parts []int32) error {
-	m := &member{session: r, parts: parts, positioned: make(map[client.TopicPartition]bool), idleSince: time.Now()}
+	m := &member{session: r, parts: parts}
 	r.idleTimeout = r.job.Timeout
-	if !r.job.Follow {
-		setupCtx, cancel := context.WithTimeout(ctx, r.idleTimeout)
-		defer cancel()
-		var err error
-		if r.ends, err = listOffsets(setupCtx, r.admin, r.job.Topic, r.job.Until.With(r.job.Isolation), parts...); err == nil {
-			err = r.checkStart(parts[0])
-		}
-		if err != nil {
-			return err
-		}
+	if err := m.findRange(ctx); err != nil {
+		return err
 	}
+	m.idleSince = time.Now()
 	cfg := client.ConsumerConfig{
 		Topics: []string{r.job.Topic},
 		// The callbacks use the outer ctx, because an interrupt does not cancel the context that the consumer passes to
@@ -58,6 +53,26 @@ func (r *session) readAsMember(ctx context.Context, parts []int32) error {
 		OnLost:     func(context.Context, []client.TopicPartition) { m.noteRebalance(nil) },
 	}
 	return r.run(ctx, cfg, func() error { return r.loop(ctx, m.check) })
+}
+
+// findRange resolves --from and --until in all partitions. It runs before the member joins, so that a rejected --from
+// changes no offset and causes no rebalance.
+func (m *member) findRange(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, m.job.Timeout)
+	defer cancel()
+	if m.starts, err = m.startOffsets(ctx, m.parts); err != nil {
+		return err
+	}
+	if !m.job.Follow {
+		if m.ends, err = listOffsets(ctx, m.admin, m.job.Topic, m.job.lastPosition(), m.parts...); err != nil {
+			return err
+		}
+	}
+	if err := m.checkStart(m.parts[0]); err != nil {
+		return err
+	}
+	m.before, err = m.checkGroupStart(ctx, m.starts)
+	return err
 }
 
 // noteRebalance records the result of a callback.
@@ -71,21 +86,32 @@ func (m *member) noteRebalance(err error) {
 // onAssigned seeks each partition to --from the first time it is assigned. If a partition is assigned again later, it
 // resumes from the group's committed offset.
 func (m *member) onAssigned(ctx context.Context, tps []client.TopicPartition) error {
-	tps = slices.DeleteFunc(slices.Clone(tps), func(tp client.TopicPartition) bool { return m.positioned[tp] })
-	if m.job.FromCommitted || len(tps) == 0 {
+	tps = slices.DeleteFunc(slices.Clone(tps), func(tp client.TopicPartition) bool {
+		_, pending := m.starts[tp.Partition]
+		return !pending
+	})
+	if len(tps) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.job.Timeout)
 	defer cancel()
-	starts, err := m.startOffsets(ctx, numbersOf(tps))
+	committed, err := m.committedOffsets(ctx)
 	if err != nil {
 		return err
 	}
-	if err := m.startAt(ctx, tps, starts); err != nil {
+	// Another member may have read a partition since the command started. Its commit stands unless --from rewinds.
+	for _, tp := range tps {
+		p := tp.Partition
+		before, known := m.before[p]
+		if now, ok := committed[p]; ok && now.Offset != m.starts[p] && (!known || before.Offset == m.starts[p]) {
+			delete(m.starts, p)
+		}
+	}
+	if err := m.startAt(ctx, tps, m.starts); err != nil {
 		return err
 	}
 	for _, tp := range tps {
-		m.positioned[tp] = true
+		delete(m.starts, tp.Partition)
 	}
 	return nil
 }

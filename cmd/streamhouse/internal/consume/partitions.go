@@ -37,6 +37,9 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 	if err == nil {
 		err = r.checkStart(parts[0])
 	}
+	if err == nil {
+		_, err = r.checkGroupStart(setupCtx, starts)
+	}
 	if err != nil {
 		return err
 	}
@@ -46,15 +49,13 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 	for p, first := range r.rounds {
 		first.next = starts[p]
 	}
-	var unread []int32
 	for tps := range slices.Chunk(r.job.topicPartitions(parts), partitionsPerConsumer) {
+		r.continues = tps[len(tps)-1].Partition != parts[len(parts)-1]
 		err := r.run(ctx, client.ConsumerConfig{Partitions: tps}, func() error {
 			if err := r.startAt(ctx, tps, starts); err != nil {
 				return err
 			}
-			failed, err := r.readInTurn(ctx, tps)
-			unread = append(unread, failed...)
-			return err
+			return r.readInTurn(ctx, tps)
 		})
 		if err != nil {
 			return err
@@ -63,17 +64,17 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 			break
 		}
 	}
-	return r.explainUnread(ctx, unread)
+	return nil
 }
 
 // errNoRecords stops reading a partition that has returned no records within the idle timeout.
 var errNoRecords = errors.New("no records received")
 
 // readInTurn reads each partition to its end while the others are paused, so that all share the consumer's streams and
-// only one has prefetched records. It returns the partitions that it could not read.
-func (r *session) readInTurn(ctx context.Context, tps []client.TopicPartition) (unread []int32, err error) {
+// only one has prefetched records. It notes the partitions that it could not read.
+func (r *session) readInTurn(ctx context.Context, tps []client.TopicPartition) error {
 	if err := r.consumer.Pause(tps...); err != nil {
-		return nil, err
+		return err
 	}
 	for _, tp := range tps {
 		if r.sink.Full() {
@@ -83,12 +84,12 @@ func (r *session) readInTurn(ctx context.Context, tps []client.TopicPartition) (
 			continue
 		}
 		if err := r.readAlone(ctx, tp); errors.Is(err, errNoRecords) {
-			unread = append(unread, tp.Partition) // the other partitions may still be readable
+			r.short.unread = append(r.short.unread, tp.Partition) // the other partitions may still be readable
 		} else if err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return unread, nil
+	return nil
 }
 
 // readAlone resumes a partition, reads it to its end, and pauses it again.
@@ -163,12 +164,17 @@ func (r *session) findEnds(ctx context.Context, parts []int32) error {
 	}
 	probeCtx, cancel := context.WithTimeout(ctx, min(probeTimeout, r.idleTimeout/2))
 	defer cancel()
-	ends, err := listOffsets(probeCtx, r.admin, r.job.Topic, r.job.Until.With(r.job.Isolation), parts...)
-	if err == nil || ctx.Err() != nil || !clienterr.IsUnavailable(err) {
+	ends, err := listOffsets(probeCtx, r.admin, r.job.Topic, r.job.lastPosition(), parts...)
+	if err == nil {
 		r.ends = ends
+		return r.lowerEnds(ctx, parts)
+	}
+	// Without the end, a count from it has no meaning.
+	_, isTime := r.job.Until.Time()
+	if ctx.Err() != nil || !clienterr.IsUnavailable(err) || r.job.Until != client.LogEnd && !isTime && !isOffset(r.job.Until) {
 		return err
 	}
-	r.logf("failed to get the end offsets; reading the records that are available: %v", err)
+	r.short.noEnds = err
 	r.idleTimeout = max(r.idleTimeout/time.Duration(len(parts)), MinIdleTimeout)
 	r.ends = sameOffset(parts, unknownEnd)
 	return nil
@@ -185,17 +191,20 @@ func sameOffset(parts []int32, offset int64) map[int32]int64 {
 // checkStart returns an error if --from is an offset beyond the end of the partition.
 func (r *session) checkStart(p int32) error {
 	offset, ok := r.job.From.Offset()
-	if end := r.ends[p]; ok && r.ends != nil && end != unknownEnd && offset > end {
+	end := r.ends[p]
+	_, stopsEarly := r.earlyStops[p]
+	switch {
+	case !ok || r.ends == nil || end == unknownEnd || offset <= end || stopsEarly:
+		return nil
+	case r.job.Until == client.LogEnd || isOffset(r.job.Until) || r.job.times().HasEnd():
 		return fmt.Errorf("--from %d: partition %d ends at %d", offset, p, end)
+	default:
+		return fmt.Errorf("--from %d is after --until %s, which is offset %d of partition %d", offset, r.job.Until, end, p)
 	}
-	return nil
 }
 
 // explainUnread returns an error that explains why the given partitions returned no records.
 func (r *session) explainUnread(ctx context.Context, parts []int32) error {
-	if len(parts) == 0 {
-		return nil
-	}
 	probeCtx, cancel := context.WithTimeout(ctx, min(MinIdleTimeout, r.job.Timeout))
 	defer cancel()
 	_, err := listOffsets(probeCtx, r.admin, r.job.Topic, client.LogEnd, parts...)

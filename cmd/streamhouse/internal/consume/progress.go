@@ -29,12 +29,13 @@ func (r *session) atEnds() bool {
 
 func (r *session) atEnd(tp client.TopicPartition) bool {
 	end := r.ends[tp.Partition]
-	if end == unknownEnd {
-		lag, err := r.consumer.Lag(tp)
-		return err == nil && lag == 0
-	}
 	at, err := r.consumer.Position(tp)
-	return err == nil && at >= end
+	if err != nil || end != unknownEnd {
+		return err == nil && at >= end
+	}
+	r.reached = at
+	lag, err := r.consumer.Lag(tp)
+	return err == nil && lag == 0 || r.reachedUntil()
 }
 
 // beforeEnds drops the records at or beyond the end offsets.
@@ -47,7 +48,11 @@ func (r *session) beforeEnds(records []client.Record) []client.Record {
 		if current := r.rounds[rec.Partition]; current != nil {
 			current.observe(rec.Offset, end)
 		}
-		return end != unknownEnd && rec.Offset >= end
+		if end == unknownEnd {
+			until, ok := r.job.Until.Offset()
+			return ok && rec.Offset >= until
+		}
+		return rec.Offset >= end
 	})
 }
 

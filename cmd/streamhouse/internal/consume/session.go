@@ -53,6 +53,15 @@ type session struct {
 	ends map[int32]int64
 	// rounds holds the partitions of a compacted topic whose ends may still have to move.
 	rounds map[int32]*round
+	// earlyStops holds the ends that are before the end of the log because the rest is unlikely to be in the time range.
+	earlyStops map[int32]int64
+	// short is what the output lacks. expired counts the deleted records that were ahead of the group, by partition.
+	short   shortfall
+	expired map[int32]int64
+	// reached is the consumer's position in the last partition that was read without a known end.
+	reached int64
+	// continues is set while another consumer will read further partitions after the current one.
+	continues bool
 	// pending holds the last processed but uncommitted record of each partition. committed holds each partition's
 	// committed offset, which is the next offset to read.
 	pending   map[client.TopicPartition]client.Record
@@ -87,6 +96,9 @@ func (r *session) run(ctx context.Context, cfg client.ConsumerConfig, read func(
 	r.lastRecords, r.lastPoll = time.Now(), time.Now()
 	r.sink.Begin()
 	if err = read(); err == nil {
+		if !r.continues || r.sink.Full() {
+			r.endExport()
+		}
 		err = r.awaitReader(ctx)
 	}
 	if ctx.Err() != nil {
@@ -113,7 +125,7 @@ func (r *session) loop(ctx context.Context, check func(context.Context) error) e
 		}
 		records, err := r.next(ctx)
 		if err == nil {
-			err = r.deliver(ctx, r.beforeEnds(records))
+			err = r.deliver(ctx, r.job.inRange(r.beforeEnds(records)))
 		}
 		if err == nil {
 			err = check(ctx)
@@ -132,11 +144,7 @@ func (r *session) next(ctx context.Context) ([]client.Record, error) {
 		return records, nil
 	}
 	r.setPaused(false)
-	records, err := r.poll(ctx)
-	if err == nil && len(records) == 0 {
-		err = r.sink.Write(0) // detect a closed stdout even if there is nothing to write
-	}
-	return records, err
+	return r.poll(ctx)
 }
 
 // poll fetches records from the consumer and handles recoverable errors.
@@ -201,11 +209,21 @@ func (r *session) skipDeleted(p *client.PartitionError) error {
 		return p
 	}
 	r.logf("partition %d: records %d to %d were deleted; resuming at %d", p.Partition, at, start-1, start)
+	missed := start
+	if end, ok := r.ends[p.Partition]; ok && end != unknownEnd {
+		missed = min(start, end)
+	}
+	r.short.deleted += max(missed-at, 0)
 	return r.consumer.Seek(p.TopicPartition, start)
 }
 
 // deliver writes records to the sink, and periodically commits the processed ones.
 func (r *session) deliver(ctx context.Context, records []client.Record) error {
+	if len(records) == 0 {
+		if err := r.sink.Write(0); err != nil { // detect a closed stdout even if there is nothing to write
+			return err
+		}
+	}
 	for i := range records {
 		if r.sink.Full() {
 			break
@@ -219,7 +237,20 @@ func (r *session) deliver(ctx context.Context, records []client.Record) error {
 			}
 		}
 	}
+	if r.job.Follow && !r.sink.Full() {
+		r.sink.Release() // the next record may never come
+	}
 	return r.flush(ctx)
+}
+
+// writeRest writes what the sink still holds after a failure.
+func (r *session) writeRest(ctx context.Context) {
+	r.sink.Release()
+	for r.sink.Unwritten() > 0 && ctx.Err() == nil {
+		if r.sink.Write(pollTimeout) != nil {
+			return // the caller reports the first failure
+		}
+	}
 }
 
 // flush writes all buffered output. It keeps committing and polling while it waits, so that a slow downstream program
@@ -347,7 +378,7 @@ func (r *session) startAt(ctx context.Context, tps []client.TopicPartition, star
 		}
 		offsets[tp] = client.Committed{Offset: at}
 	}
-	if r.job.Group == "" || r.job.FromCommitted {
+	if r.job.Group == "" || len(offsets) == 0 {
 		return nil
 	}
 	return r.consumer.CommitOffsets(ctx, offsets)

@@ -17,8 +17,6 @@ type Decoded struct {
 	JSON json.RawMessage
 	// Schema names the schema that JSON was decoded with.
 	Schema schema.Identifier
-	// Ambiguity gives both readings if JSON is one of two.
-	Ambiguity string
 	// Err is the reason why the data cannot be decoded.
 	Err error
 }
@@ -39,12 +37,10 @@ type decodedJSON struct {
 	KeySchemaID     int32  `json:"key_schema_id,omitempty"`
 	KeySchemaGUID   string `json:"key_schema_guid,omitempty"`
 	KeyError        string `json:"key_error,omitempty"`
-	KeyAmbiguity    string `json:"key_ambiguity,omitempty"`
 	Value           any    `json:"value"`
 	ValueSchemaID   int32  `json:"value_schema_id,omitempty"`
 	ValueSchemaGUID string `json:"value_schema_guid,omitempty"`
 	ValueError      string `json:"value_error,omitempty"`
-	ValueAmbiguity  string `json:"value_ambiguity,omitempty"`
 }
 
 // undecodedJSON stands for a value that cannot be decoded in the output of --decode -o value, so that every line is JSON.
@@ -62,8 +58,6 @@ type decoding struct {
 	// key and value belong to the record that was passed to prepare last.
 	key, value Decoded
 	failures   int64
-	// onAmbiguity may be nil.
-	onAmbiguity func(r *client.Record, key, value Decoded)
 }
 
 // prepare decodes the parts of a record that the format shows.
@@ -82,16 +76,13 @@ func (d *decoding) prepare(ctx context.Context, r *client.Record) (err error) {
 	if d.key.Err != nil || d.value.Err != nil {
 		d.failures++
 	}
-	if d.onAmbiguity != nil && (d.key.Ambiguity != "" || d.value.Ambiguity != "") {
-		d.onAmbiguity(r, d.key, d.value)
-	}
 	return nil
 }
 
 func (d *decoding) write(b *bytes.Buffer, r *client.Record) {
 	switch {
 	case d.format == output.JSON:
-		j := decodedJSON{recordJSON: d.json.convert(r), KeyAmbiguity: d.key.Ambiguity, ValueAmbiguity: d.value.Ambiguity}
+		j := decodedJSON{recordJSON: d.json.convert(r)}
 		j.Key, j.KeyBase64, j.KeyError = d.key.content(j.recordJSON.Key, j.KeyBase64)
 		j.Value, j.ValueBase64, j.ValueError = d.value.content(j.recordJSON.Value, j.ValueBase64)
 		j.KeySchemaID, j.KeySchemaGUID = d.key.identifier()
@@ -129,8 +120,6 @@ func (d Decoded) identifier() (id int32, guid string) {
 
 func (d Decoded) cell(data []byte) string {
 	switch {
-	case d.Ambiguity != "":
-		return string(d.JSON) + " (ambiguous)"
 	case d.JSON != nil:
 		return string(d.JSON)
 	case d.Err != nil:

@@ -105,20 +105,6 @@ func (e *jsonEncoder) convert(r *client.Record) recordJSON {
 	return j
 }
 
-// check rejects a record that an export would change.
-func (e *jsonEncoder) check(r *client.Record) error {
-	if e.partitions == 0 {
-		return nil
-	}
-	for _, h := range r.Headers {
-		if !utf8.ValidString(h.Key) {
-			return fmt.Errorf("partition %d, offset %d: the header name %.64q is not valid UTF-8, so it cannot be imported; "+
-				"use -o json instead of --export to replace the invalid bytes", r.Partition, r.Offset, h.Key)
-		}
-	}
-	return nil
-}
-
 func newRecordJSON(r *client.Record) recordJSON {
 	j := recordJSON{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: output.Time(r.Timestamp), TimestampMs: r.Timestamp.UnixMilli()}
 	j.Key, j.KeyBase64 = textOrBase64(r.Key)

@@ -20,16 +20,11 @@ var (
 	allDecodedFields = slices.Concat(recordFields, decodedFields)
 )
 
-// Encoder encodes keys or values with a schema.
-type Encoder struct {
-	// Encode converts a JSON value to the bytes of a key or a value.
-	Encode func(value []byte) ([]byte, error)
-	// Verbatim is set if the payload consists of exactly the bytes that a JSON string stands for.
-	Verbatim bool
-}
+// Encoder converts a JSON value to the bytes of a key or a value, with a schema.
+type Encoder func(value []byte) ([]byte, error)
 
 // Encoders encodes keys and values with schemas. A nil Encoder leaves its part as it is.
-type Encoders struct{ Key, Value *Encoder }
+type Encoders struct{ Key, Value Encoder }
 
 // Any reports whether keys or values are encoded.
 func (e Encoders) Any() bool { return e.Key != nil || e.Value != nil }
@@ -50,12 +45,12 @@ type mismatchError struct {
 // Error completes the sentence "line N ...".
 func (e *mismatchError) Error() string { return fmt.Sprintf("has an invalid %s: %v", e.part, e.err) }
 
-func encodePart(part string, encoder *Encoder, value []byte) (data []byte, err error) {
+func encodePart(part string, encoder Encoder, value []byte) (data []byte, err error) {
 	if encoder == nil {
 		return value, nil
 	}
 	if err = checkSyntax(value); err == nil {
-		data, err = encoder.Encode(bytes.TrimSpace(value))
+		data, err = encoder(bytes.TrimSpace(value))
 	}
 	if err != nil {
 		return nil, &mismatchError{part, err}
@@ -95,20 +90,14 @@ func hasSchemaID(data []byte, id json.RawMessage) bool {
 
 // encodes reports whether the key or the value of a record is JSON that encoder must convert. Data that consume could not
 // decode is copied as it is. Null is a tombstone or a missing key, unless it is the result of decoding.
-func encodes(o object, part string, encoder *Encoder) bool {
+func encodes(o object, part string, encoder Encoder) bool {
 	return encoder != nil && o.hasAny(part) && o.allNull(part+"_error", part+"_base64") && (!isNull(o[part]) || wasDecoded(o, part))
 }
 
-// reproduces reports whether encoder restores the payload from which an ambiguous value was read, so that no guess is
-// stored. Plain bytes are a string that holds the whole payload, but a decimal is a number that was read without its start.
-func reproduces(encoder *Encoder, value []byte) bool {
-	return encoder != nil && encoder.Verbatim && bytes.HasPrefix(value, []byte(`"`))
-}
-
 // parseEncoded returns the bytes of the key or the value of a record.
-func parseEncoded(o object, part string, encoder *Encoder) ([]byte, error) {
+func parseEncoded(o object, part string, encoder Encoder) ([]byte, error) {
 	switch {
-	case !o.allNull(part+"_ambiguity") && !reproduces(encoder, o[part]):
+	case !o.allNull(part+"_ambiguity") && !bytes.HasPrefix(o[part], []byte(`"`)): // Release 0.6.0 saved a guessed decimal.
 		return nil, fmt.Errorf("its %s is ambiguous and may be wrong; read it again with consume --avro-bytes prefixed or bare", part)
 	case encodes(o, part, encoder):
 		return encodePart(part, encoder, o[part])

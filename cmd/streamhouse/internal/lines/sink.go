@@ -34,7 +34,9 @@ type Sink struct {
 	json   *jsonEncoder
 	// decoding is nil unless keys and values are decoded with their schemas.
 	decoding *decoding
-	limit    int64 // 0 means no limit
+	// export is nil unless the output is an export.
+	export *export
+	limit  int64 // 0 means no limit
 	// records and encoded count the records and bytes encoded so far. text is the output that has not been written yet.
 	records, encoded int64
 	text             bytes.Buffer
@@ -72,9 +74,6 @@ func NewSink(w output.Pipe, format output.Format, limit int64, track bool, decod
 	return &Sink{flow: output.NewTrackingWriter(w), encode: encode, json: j, decoding: d, limit: limit, track: track, lastRead: time.Now()}
 }
 
-// Export makes a sink with the format JSON write an export of a topic that has the given number of partitions.
-func (s *Sink) Export(partitions int32) { s.json.partitions = partitions }
-
 // Full reports whether the record limit has been reached.
 func (s *Sink) Full() bool { return s.limit > 0 && s.records >= s.limit }
 
@@ -98,33 +97,37 @@ func (s *Sink) Undecoded() int64 {
 	return s.decoding.failures
 }
 
-// OnAmbiguity makes Add call report for each record whose decoded key or value has an Ambiguity.
-func (s *Sink) OnAmbiguity(report func(r *client.Record, key, value Decoded)) {
-	if s.decoding != nil {
-		s.decoding.onAmbiguity = report
-	}
-}
-
 // Add encodes a record. It adds nothing and fails if a schema cannot be fetched, or if an export would change it.
 func (s *Sink) Add(ctx context.Context, r *client.Record) error {
-	if err := s.json.check(r); err != nil {
-		return err
+	if s.export != nil {
+		if err := checkExportable(r); err != nil {
+			return err
+		}
 	}
 	if s.decoding != nil {
 		if err := s.decoding.prepare(ctx, r); err != nil {
 			return err
 		}
 	}
+	s.records++
+	if s.export != nil {
+		s.hold(r)
+		return nil
+	}
 	before := s.text.Len()
 	s.encode.record(&s.text, r)
-	s.records++
-	s.encoded += int64(s.text.Len() - before)
+	s.noteBuffered(r, s.text.Len()-before)
+	return nil
+}
+
+// noteBuffered accounts for the text of a record.
+func (s *Sink) noteBuffered(r *client.Record, size int) {
+	s.encoded += int64(size)
 	if s.track {
 		w := trackedRecord{*r, s.encoded}
 		w.Key, w.Value, w.Headers = nil, nil, nil
 		s.unprocessed = append(s.unprocessed, w)
 	}
-	return nil
 }
 
 // Write writes part of the buffered output. If the buffer is empty, it checks whether stdout was closed. It blocks for

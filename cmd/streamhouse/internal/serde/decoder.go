@@ -97,14 +97,14 @@ func (e *entry) decode(payload []byte, avroBytes avro.BytesEncoding) lines.Decod
 	if e.err != nil {
 		return lines.Decoded{Err: e.err}
 	}
-	text, ambiguity, err := avroBytes.Decode(e.parsed, payload, lines.MaxBytes)
+	text, err := avroBytes.Decode(e.parsed, payload, lines.MaxBytes)
 	if err == nil && !json.Valid(text) { // encoding/json could not write it
 		err = errors.New("the value is nested too deeply")
 	}
 	if err != nil {
 		return lines.Decoded{Err: fmt.Errorf("schema %s: %w", e.key.id, err)}
 	}
-	return lines.Decoded{JSON: text, Schema: e.key.id, Ambiguity: ambiguity}
+	return lines.Decoded{JSON: text, Schema: e.key.id}
 }
 
 func (d *Decoder) lookup(ctx context.Context, key cacheKey) (*entry, error) {

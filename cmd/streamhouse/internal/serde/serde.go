@@ -44,7 +44,7 @@ type Choice struct {
 
 // NewEncoder fetches a schema, and returns an encoder that converts JSON with it and prefixes the result with its ID. The
 // encoder is nil if c has no subject.
-func NewEncoder(ctx context.Context, registry Registry, c Choice) (encoder *lines.Encoder, err error) {
+func NewEncoder(ctx context.Context, registry Registry, c Choice) (encoder lines.Encoder, err error) {
 	if c.Subject == "" {
 		return encoder, nil
 	}
@@ -67,5 +67,5 @@ func NewEncoder(ctx context.Context, registry Registry, c Choice) (encoder *line
 		}
 		return schema.Frame(id, payload), nil
 	}
-	return &lines.Encoder{Encode: encode, Verbatim: c.AvroBytes.WritesVerbatim(parsed)}, nil
+	return encode, nil
 }

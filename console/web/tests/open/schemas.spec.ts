@@ -53,17 +53,14 @@ test("records are decoded and searched, and lead to their subject", async ({ pag
   await api("DELETE", "/topics/charges");
 });
 
-test("an ambiguous decimal is marked until an encoding is selected", async ({ page }) => {
+test("a decimal is bare unless the other encoding is selected", async ({ page }) => {
   const id = await register("prices-value", '{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}');
   await createTopic("prices", [{ value_base64: Buffer.from([0, 0, 0, 0, id, 4, 4, 0xd2]).toString("base64") }]);
   await visit(page, "topics/prices");
-  await expect(page.getByText("Ambiguous: 12.34")).toBeVisible();
-  await button(page, "Details of partition 0, offset 0").click();
-  await expect(page.getByRole("group", { name: "Value" })).toContainText("2633.78 in the encoding bare");
-  await page.getByText("Decoders and transactions", { exact: true }).click();
-  await field(page, "Avro bytes").selectOption("bare");
   await expect(page.getByText("2633.78", { exact: true }).first()).toBeVisible();
-  await expect(page.getByText("Ambiguous")).toHaveCount(0);
+  await page.getByText("Decoders and transactions", { exact: true }).click();
+  await field(page, "Avro bytes").selectOption("prefixed");
+  await expect(page.getByText("12.34", { exact: true }).first()).toBeVisible();
   await api("DELETE", "/topics/prices");
 });
 

@@ -82,22 +82,16 @@ test("find decoded and escaped text, and export whole records", async ({ page })
   ]);
 });
 
-test("a decimal is edited only with a selected encoding, and is written in it", async ({ page }) => {
+test("an edited decimal is written in the selected encoding", async ({ page }) => {
   await createTopic("rates");
   const schema = '{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}';
   await api("POST", "/subjects/versions?subject=rates-value", { schema });
   await api("POST", "/topics/rates/records?value_subject=rates-value&avro_bytes=prefixed", {
     records: [{ partition: 0, value: "12.34" }],
   });
-  await visit(page, "topics/rates");
-  await button(page, "Details of partition 0, offset 0").click();
-  let dialog = await openDialog(page, "Write again");
-  await expect(field(dialog, "Value encoding")).toHaveValue("base64");
-  await button(dialog, "Cancel").click();
-
   await visit(page, "topics/rates?avro_bytes=prefixed");
   await button(page, "Details of partition 0, offset 0").click();
-  dialog = await openDialog(page, "Write again");
+  const dialog = await openDialog(page, "Write again");
   await field(dialog, "Value").fill("0.99");
   await submit(dialog, "Write");
   const payloads = (await stored("rates")).map((r) =>

@@ -92,9 +92,9 @@ function Inline({ field }: { field: Field }): VNode {
   );
 }
 
-/** SchemaNote names the schema of a key or a value, and says why it was not decoded or may be wrong. */
+/** SchemaNote names the schema of a key or a value, and says why it was not decoded. */
 function SchemaNote({ decoded }: { decoded: DecodedField }): VNode {
-  const { type, schema_id: id, subject, version, error, ambiguity } = decoded;
+  const { type, schema_id: id, subject, version, error } = decoded;
   return (
     <p class="record-schema muted small">
       {type && (
@@ -112,13 +112,6 @@ function SchemaNote({ decoded }: { decoded: DecodedField }): VNode {
       {error && (
         <>
           <span class={type && "notable"}>Not decoded.</span> <Text>{sentence(error)}</Text>
-        </>
-      )}
-      {ambiguity && (
-        <>
-          {" · "}
-          <span class="notable">Ambiguous.</span> <Text>{sentence(ambiguity)}</Text> Select the encoding under Decoders
-          and transactions.
         </>
       )}
     </p>

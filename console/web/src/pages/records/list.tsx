@@ -12,14 +12,7 @@ const previewChars = 240;
 const previewBytes = 32;
 
 export function Preview({ field, decoded }: { field: Field; decoded?: DecodedField }): VNode {
-  if (decoded?.json) {
-    return (
-      <>
-        {decoded.ambiguity && <span class="notable">Ambiguous: </span>}
-        <Text>{readable(decoded.json).slice(0, previewChars)}</Text>
-      </>
-    );
-  }
+  if (decoded?.json) return <Text>{readable(decoded.json).slice(0, previewChars)}</Text>;
   if (isNull(field)) return <i class="muted">null</i>;
   if (isBinary(field)) return <span class="hex">{hex(bytesOf(field).subarray(0, previewBytes))}</span>;
   if (!field.text) return <i class="muted">empty</i>;

@@ -29,8 +29,7 @@ function draftOf(part: Part, original?: Original): Draft {
   if (!original) return { encoding: "text", text: "" };
   const { field, decoded } = original;
   if (isNull(field)) return { encoding: "null", text: "" };
-  // The JSON of ambiguous bytes is a guess, which a write would make permanent.
-  if (decoded?.json && decoded.subject && !decoded.ambiguity) {
+  if (decoded?.json && decoded.subject) {
     return { encoding: "schema", text: decoded.json, subject: decoded.subject, version: decoded.version };
   }
   const { text } = field;

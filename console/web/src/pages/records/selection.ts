@@ -15,7 +15,7 @@ export const formats = {
   utf16le: "UTF-16 LE",
 };
 
-export const avroEncodings = { auto: "Automatic", bare: "Bare", prefixed: "Prefixed" };
+export const avroEncodings = { bare: "Bare", prefixed: "Prefixed" };
 
 type Format = Exclude<keyof typeof formats, "auto">;
 
@@ -24,7 +24,7 @@ export interface Reading {
   isolation?: "read_uncommitted";
   key_format?: Format;
   value_format?: Format;
-  avro_bytes?: "bare" | "prefixed";
+  avro_bytes?: "prefixed";
 }
 
 export function parseReading(get: (name: string) => string | null): Reading {
@@ -32,12 +32,12 @@ export function parseReading(get: (name: string) => string | null): Reading {
     const chosen = oneOf(formats, get(name), "auto");
     return chosen === "auto" ? undefined : chosen;
   };
-  const avroBytes = oneOf(avroEncodings, get("avro_bytes"), "auto");
+  const avroBytes = oneOf(avroEncodings, get("avro_bytes"), "bare");
   return {
     isolation: get("isolation") === "read_uncommitted" ? "read_uncommitted" : undefined,
     key_format: format("key_format"),
     value_format: format("value_format"),
-    avro_bytes: avroBytes === "auto" ? undefined : avroBytes,
+    avro_bytes: avroBytes === "bare" ? undefined : avroBytes,
   };
 }
 

@@ -137,7 +137,7 @@ export function ReadingOptions({ reading }: { reading: Reading }): VNode {
         <Select
           label="Avro bytes"
           options={avroEncodings}
-          value={reading.avro_bytes ?? "auto"}
+          value={reading.avro_bytes ?? "bare"}
           onChange={set("avro_bytes")}
         />
         <Select
