@@ -177,6 +177,9 @@ func (s *Server) listGroups(ctx context.Context, in *listGroupsInput) (*GroupLis
 	out.Groups = make([]GroupSummary, len(groups))
 	for i, g := range groups {
 		summary, total := &out.Groups[i], g.Total()
+		if len(g.Topics) == 0 && !s.seesAllTopics(ctx) {
+			total = unknownLag
+		}
 		summary.GroupMembership, summary.Members = newGroupMembership(g.Summary), g.Members
 		summary.Lag, summary.LagSeconds = unlessNegative(total.Records), unlessNegative(total.Seconds)
 		summary.PartialLag = newPartialLag(total)
@@ -185,6 +188,14 @@ func (s *Server) listGroups(ctx context.Context, in *listGroupsInput) (*GroupLis
 		}
 	}
 	return out, err
+}
+
+var unknownLag = lag.TopicLag{Records: -1, Seconds: -1}
+
+// seesAllTopics reports whether no topic can be hidden from the caller. Otherwise, a group without visible topics may
+// have any lag.
+func (s *Server) seesAllTopics(ctx context.Context) bool {
+	return s.auth.Scope(ctx).AllowsAll(access.Describe, access.Topics)
 }
 
 // unlessNegative returns nil for a negative value, which the broker uses for a value that is unknown.
@@ -211,6 +222,9 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 		return nil, err
 	}
 	total, trend := g.Totals()
+	if len(g.Partitions) == 0 && !s.seesAllTopics(ctx) {
+		total, trend = unknownLag, lag.Trend{Outlook: lag.Unknown}
+	}
 	out := &Group{
 		GroupMembership: newGroupMembership(g.Summary()), Trend: newTrend(trend), PartialLag: newPartialLag(total),
 		Epoch: g.Epoch, Coordinator: g.Coordinator, Shard: g.Shard,

@@ -11,6 +11,9 @@ function fieldName(location: string): string {
 
 /** plainMessage rewrites the parts of an error message that only the author of a request would understand. */
 export function plainMessage(message: string, field?: string): string {
+  // The decoder names a field of the body by its JSON pointer.
+  const [, inner, rest] = /^body: invalid field \S*\/(\w+): (.*)$/s.exec(message) ?? [];
+  if (inner) return plainMessage(`${inner}: ${rest ?? ""}`, inner);
   const text = message
     .replace(/(no leader): context deadline exceeded.*/, "$1")
     .replaceAll("context deadline exceeded", "the request timed out");

@@ -1,4 +1,5 @@
 // A form stores what the viewer sees, starts afresh, and explains a rejection in plain words.
+import { plainMessage } from "../../src/api/messages";
 import type { RecordPage } from "../../src/api/schema";
 import { api, createTopic } from "../cluster";
 import { audit, button, cells, confirm, expect, field, openDialog, submit, table, test, visit } from "../page";
@@ -57,6 +58,23 @@ test("errors name the field and the rule in words", async ({ page }) => {
   await button(dialog, "Write").click();
   await expect(dialog.getByRole("alert")).toHaveText(/^The value cannot be encoded for subject "worded-value"/);
   await api("DELETE", "/topics/worded");
+});
+
+test("only the location of a field is reworded", () => {
+  for (const [field, message, plain] of [
+    ["records[0].key_base64", "records[0].key_base64: illegal data", "key: illegal data"],
+    ["records[1]", "records[1]: is too large", "the record is too large"],
+    [
+      "add[0].user",
+      "add[0].user: must be set; add[0].resource_type: must be set",
+      "the user must be set, and the resource type must be set",
+    ],
+    ["body", "body: invalid field /valid_for_ms: value out of range", "valid for: value out of range"],
+    ["retention.ms", "retention.ms: got 0", "retention.ms: got 0"],
+    [undefined, 'topic "a_b: c" does not exist', 'topic "a_b: c" does not exist'],
+  ] as const) {
+    expect(plainMessage(message, field)).toBe(plain);
+  }
 });
 
 test("a reopened form has its defaults", async ({ page }) => {

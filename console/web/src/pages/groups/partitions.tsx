@@ -6,6 +6,7 @@ import { Table, type Column } from "../../components/table";
 import { Text } from "../../components/text";
 import { approximate, duration, plural, unknown } from "../../format";
 import { href } from "../../router";
+import { useRestricted } from "../../session";
 import { lagAge, lagRecords, LagAge, leastSeconds, notableLagSeconds, OutlookBadge } from "./badges";
 
 /** slowestFirst keeps partitions with a normal lag in their natural order, so that rows do not jump on each refresh. */
@@ -94,6 +95,7 @@ export function UnknownLag({ group }: { group: Group }): VNode {
 }
 
 export function PartitionLags({ group }: { group: Group }): VNode {
+  const restricted = useRestricted();
   const longest = group.partitions.reduce((max, p) => Math.max(max, leastSeconds(p)), notableLagSeconds);
   const columns: Column<GroupPartition>[] = [
     {
@@ -130,7 +132,9 @@ export function PartitionLags({ group }: { group: Group }): VNode {
   return (
     <Card title="Partitions">
       {group.partitions.length === 0 ? (
-        <Empty title="The group has no assigned partitions and no committed offsets" />
+        <Empty
+          title={`The group has no assigned partitions and no committed offsets${restricted ? " that you may see" : ""}`}
+        />
       ) : (
         <Table
           label="Lag by partition"

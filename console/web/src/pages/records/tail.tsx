@@ -143,8 +143,8 @@ function Unread({ seen, filtered }: { seen: TailProgress; filtered: boolean }): 
   const starts = [...seen.firstUnread].sort(([a], [b]) => a - b);
   return (
     <p class="notice warning">
-      More than {count(maxPerSecond)} {filtered ? "matches" : "records"} arrived in a second, so the tail skipped some
-      records{filtered && ", which may or may not match"}. {filtered ? "Search" : "Read"} them in{" "}
+      Records arrived faster than the tail can show them, so it skipped some{filtered && ", which may or may not match"}
+      . {filtered ? "Search" : "Read"} them in{" "}
       {starts.slice(0, linkedPartitions).map(([partition, offset], i) => (
         <span key={partition}>
           {i > 0 && ", "}
