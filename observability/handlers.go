@@ -3,10 +3,16 @@ package observability
 import (
 	"log/slog"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
+
+	"github.com/streamhouse/streamhouse/internal/histogram"
 )
 
 // Limits of the metrics handler. A scrape response can be several megabytes, so at most maxScrapes responses are in
@@ -22,13 +28,29 @@ const (
 )
 
 // MetricsHandler returns a handler that serves the gatherer's metrics and limits the number of concurrent scrapes.
+//
+// Only the protobuf format can carry native histograms. The text formats have the sums of squares in their place, so
+// each histogram has one accompanying series in either format.
 func MetricsHandler(gatherer prometheus.Gatherer, logger *slog.Logger) http.Handler {
-	return newScrapeLimiter(promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{
-		ErrorLog:            slog.NewLogLogger(logger.Handler(), slog.LevelError),
-		ErrorHandling:       promhttp.ContinueOnError,
-		MaxRequestsInFlight: maxScrapes,
-		Timeout:             gatherTimeout,
-		EnableOpenMetrics:   true,
+	without := func(suffix string) http.Handler {
+		return promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+			families, err := gatherer.Gather()
+			return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return strings.HasSuffix(f.GetName(), suffix) }), err
+		}), promhttp.HandlerOpts{
+			ErrorLog:            slog.NewLogLogger(logger.Handler(), slog.LevelError),
+			ErrorHandling:       promhttp.ContinueOnError,
+			MaxRequestsInFlight: maxScrapes,
+			Timeout:             gatherTimeout,
+			EnableOpenMetrics:   true,
+		})
+	}
+	text, protobuf := without(histogram.NativeSuffix), without(histogram.SquaresSuffix)
+	return newScrapeLimiter(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if expfmt.NegotiateIncludingOpenMetrics(r.Header).FormatType() == expfmt.TypeProtoDelim {
+			protobuf.ServeHTTP(w, r)
+			return
+		}
+		text.ServeHTTP(w, r)
 	}), maxScrapes, scrapeQueueTimeout)
 }
 

@@ -1,6 +1,7 @@
 package observability
 
 import (
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -8,8 +9,28 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/expfmt"
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/histogram"
 )
+
+func TestHistogramHasOneAccompanyingMetricInEachFormat(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	histogram.New(reg, histogram.Opts{Name: "delay", Help: "Help.", Start: 1, Count: 2})
+	for _, format := range []expfmt.FormatType{expfmt.TypeTextPlain, expfmt.TypeOpenMetrics, expfmt.TypeProtoDelim} {
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", http.NoBody)
+		r.Header.Set("Accept", string(expfmt.NewFormat(format)))
+		MetricsHandler(reg, slog.New(slog.DiscardHandler)).ServeHTTP(w, r)
+		present, absent := "delay_squares_total", "delay_native"
+		if format == expfmt.TypeProtoDelim {
+			present, absent = absent, present
+		}
+		require.Contains(t, w.Body.String(), present)
+		require.NotContains(t, w.Body.String(), absent)
+	}
+}
 
 // Scrapes beyond the concurrency limit wait for a slot, and are rejected if none becomes free in time.
 func TestScrapeLimiter(t *testing.T) {

@@ -2,13 +2,14 @@ package observability
 
 import (
 	"fmt"
+	"slices"
 	"strings"
-	"time"
 
 	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
 
@@ -17,11 +18,11 @@ import (
 // aggregates all Raft groups in the process.
 //
 // The library reports about twenty metrics for each log entry, and the CPU's caches are cold by the next one. The sink
-// therefore finds a metric with a switch, which compares the name with constants in the code, and embeds its timers. A
-// table would cost several cache misses for each metric.
+// therefore finds a metric with a switch, which compares the name with constants in the code. A table would cost several
+// cache misses for each metric.
 type raftSink struct {
-	commit, leaderStore, followerStore, appendEntries, requestVote, installSnapshot timer
-	applyBatch, snapshotCapture, snapshot, compact, lastContact                     timer
+	commit, leaderStore, followerStore, appendEntries, requestVote, installSnapshot *histogram.Histogram
+	applyBatch, snapshotCapture, snapshot, compact, lastContact                     *histogram.Histogram
 
 	fsmBusy               prometheus.Observer
 	transitions, timeouts *prometheus.CounterVec
@@ -31,9 +32,11 @@ var _ metrics.MetricSink = (*raftSink)(nil)
 
 func newRaftSink(reg prometheus.Registerer) *raftSink {
 	s := &raftSink{}
-	add := func(t *timer, name, help string) {
-		t.desc, t.created = prometheus.NewDesc("streamhouse_raft_"+name+"_seconds", help, nil, nil), time.Now()
-		reg.MustRegister(t)
+	charted := []string{"commit", "leader_store", "follower_store", "snapshot", "leader_last_contact"}
+	add := func(h **histogram.Histogram, name, help string) {
+		*h = histogram.New(reg, histogram.Opts{
+			Name: "streamhouse_raft_" + name + "_seconds", Help: help, Start: 0.00025, Count: 16, ClassicOnly: !slices.Contains(charted, name),
+		})
 	}
 	add(&s.commit, "commit", "Time from the leader accepting an entry until the entry is committed.")
 	add(&s.leaderStore, "leader_store", "Time spent writing entries to the leader's log.")
@@ -83,36 +86,36 @@ func BridgeRaftMetrics(reg prometheus.Registerer) error {
 	return nil
 }
 
-// timerOf returns the timer with the given name, or nil.
-func (s *raftSink) timerOf(parts []string) *timer {
+// timerOf returns the histogram of durations with the given name, or nil.
+func (s *raftSink) timerOf(parts []string) *histogram.Histogram {
 	if len(parts) != 2 && len(parts) != 3 {
 		return nil
 	}
 	switch parts[len(parts)-1] {
 	case "commitTime":
-		return &s.commit
+		return s.commit
 	case "writeLeader":
-		return &s.leaderStore
+		return s.leaderStore
 	case "writeFollower":
-		return &s.followerStore
+		return s.followerStore
 	case "appendEntries":
-		return &s.appendEntries
+		return s.appendEntries
 	case "requestVote":
-		return &s.requestVote
+		return s.requestVote
 	case "installSnapshot":
 		if parts[1] == "rpc" { // The leader reports the same name under "replication".
-			return &s.installSnapshot
+			return s.installSnapshot
 		}
 	case "applyBatch":
-		return &s.applyBatch
+		return s.applyBatch
 	case "snapshot":
-		return &s.snapshotCapture
+		return s.snapshotCapture
 	case "takeSnapshot":
-		return &s.snapshot
+		return s.snapshot
 	case "compactLogs":
-		return &s.compact
+		return s.compact
 	case "lastContact":
-		return &s.lastContact
+		return s.lastContact
 	}
 	return nil
 }
@@ -148,7 +151,7 @@ func (s *raftSink) AddSample(parts []string, val float32) {
 // traced commit, and only adds an exemplar to the commit histogram.
 func (s *raftSink) AddSampleWithLabels(parts []string, val float32, labels []metrics.Label) {
 	if len(parts) == 1 && parts[0] == tracing.CommitKey && len(labels) == 1 {
-		s.commit.addExemplar(float64(val), labels[0].Value)
+		s.commit.AddExemplar(float64(val), prometheus.Labels{tracing.TraceLabel: labels[0].Value})
 		return
 	}
 	s.AddSample(parts, val)

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
 
@@ -91,7 +92,7 @@ func TestEveryRaftTimerHasItsKey(t *testing.T) {
 	require.NoError(t, err)
 	got := make(map[string]float64)
 	for _, f := range families {
-		if sum := f.GetMetric()[0].GetHistogram().GetSampleSum(); sum > 0 {
+		if sum := f.GetMetric()[0].GetHistogram().GetSampleSum(); sum > 0 && !strings.HasSuffix(f.GetName(), histogram.NativeSuffix) {
 			got[f.GetName()] = sum
 		}
 	}

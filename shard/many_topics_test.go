@@ -23,13 +23,13 @@ func TestFilteredTopicsShareSeries(t *testing.T) {
 	view := viewOf(t, "kept", "a", "b")
 	m.SyncTopics(view)
 	for _, name := range []string{"a", "b"} {
-		m.seriesFor(name).sizes.add(4, 10)
+		m.seriesFor(name).sizes.Observe(4)
 		id, _ := view().PartitionID(name, 0)
 		m.countSegments(view(), id, 1, 1)
 	}
 	m.SyncTopics(view)
 	m.ForgetPartitions(view)
-	require.EqualValues(t, 8, m.seriesFor("a").sizes.records.Load())
+	require.EqualValues(t, 8, m.seriesFor("a").sizes.Sum())
 	require.Equal(t, segmentCounts{2, 2}, m.segments.get(otherPartitions))
 	for name, want := range map[string]int{"streamhouse_producer_records_total": 2, "streamhouse_producer_latency_seconds": 2, "streamhouse_segment_writes_total": 1} {
 		got, err := testutil.GatherAndCount(reg, name)

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/shard/share"
@@ -17,8 +18,8 @@ import (
 
 // Metrics holds the metrics that all shards of a node share. It is safe for concurrent use.
 type Metrics struct {
-	latency *prometheus.HistogramVec
-	filter  topiclabel.Filter // set by WithTopics before the first use, and read-only afterwards
+	latency, sizes *histogram.Vec
+	filter         topiclabel.Filter // set by WithTopics before the first use, and read-only afterwards
 
 	mu              sync.Mutex      // serializes changes to topics
 	topics          sync.Map        // maps the value of the topic label to its *topicMetrics
@@ -37,8 +38,9 @@ type Metrics struct {
 
 // topicMetrics caches the series of one topic, which avoids a label lookup for each batch.
 type topicMetrics struct {
-	sizes   batchSizes
-	latency prometheus.Observer
+	// The sum of sizes is also the number of committed records.
+	sizes, latency *histogram.Histogram
+	bytes          atomic.Uint64
 	// segmentWrites and segmentFlushes sum the segment counters for the charts. The exported counters of a partition
 	// come and go with its leadership, so their sum would jump.
 	segmentWrites, segmentFlushes atomic.Uint64
@@ -48,10 +50,14 @@ type topicMetrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := promauto.With(reg)
 	m := &Metrics{
-		latency: f.NewHistogramVec(prometheus.HistogramOpts{
+		latency: histogram.NewVec(reg, histogram.Opts{
 			Name: "streamhouse_producer_latency_seconds", Help: "Time from the arrival of a produce request at the leader to its acknowledgement, in seconds.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
-		}, []string{"topic"}),
+			Label: "topic", Start: 0.0005, Count: 16,
+		}),
+		sizes: histogram.NewVec(reg, histogram.Opts{
+			Name: "streamhouse_producer_batch_size", Help: "Number of records per committed batch.",
+			Label: "topic", Start: 1, Factor: 4, Count: 9,
+		}),
 		segments: newSegmentCollector(),
 		queues:   share.NewMetrics(reg),
 		parallelUploads: f.NewCounter(prometheus.CounterOpts{
@@ -116,7 +122,8 @@ func (m *Metrics) SyncTopics(view func() *fsm.View) {
 			m.addLocked(name)
 		default:
 			m.topics.Delete(name)
-			m.latency.DeleteLabelValues(name)
+			m.latency.Delete(name)
+			m.sizes.Delete(name)
 		}
 	}
 }
@@ -134,7 +141,8 @@ func monotonicNow() time.Duration { return time.Since(processStart) }
 
 // countCommitted adds a committed batch to the size metrics.
 func (c *batchCounts) countCommitted() {
-	c.series.sizes.add(c.records, c.payload)
+	c.series.sizes.Observe(float64(c.records))
+	c.series.bytes.Add(uint64(c.payload))
 	if c.onAppend != nil {
 		c.onAppend(c.partitionID, c.bytes)
 	}
@@ -162,7 +170,7 @@ func (m *Metrics) addLocked(label string) *topicMetrics {
 	if t, ok := m.topics.Load(label); ok {
 		return t.(*topicMetrics)
 	}
-	t := &topicMetrics{latency: m.latency.WithLabelValues(label)}
+	t := &topicMetrics{sizes: m.sizes.With(label), latency: m.latency.With(label)}
 	m.topics.Store(label, t)
 	return t
 }

@@ -9,16 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSizeBucket(t *testing.T) {
-	limit := 1 // upper bound of bucket 0
-	for i := range sizeBuckets {
-		require.Equal(t, i, sizeBucket(int32(limit)), "%d records", limit)
-		require.Equal(t, i+1, sizeBucket(int32(limit+1)), "%d records", limit+1)
-		limit *= 4
-	}
-	require.Equal(t, sizeBuckets, sizeBucket(1<<31-1))
-}
-
 func TestBatchSizesAreExported(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	m := NewMetrics(reg)

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/streamhouse/streamhouse/internal/clustertime"
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/sampling"
 	"github.com/streamhouse/streamhouse/internal/storedtime"
 	"github.com/streamhouse/streamhouse/shard/txn"
@@ -27,7 +28,7 @@ type transactionMetrics struct {
 	aborted       map[txn.Cause]prometheus.Counter
 	orphans       prometheus.Counter
 	evicted       prometheus.Counter
-	commitLatency prometheus.Histogram
+	commitLatency *histogram.Histogram
 
 	open, undelivered, overdue, oldest, usage *prometheus.Desc
 	// node provides the topics that have series.
@@ -54,9 +55,9 @@ func newTransactionMetrics(reg prometheus.Registerer, node *Metrics) *transactio
 		evicted: f.NewCounter(prometheus.CounterOpts{
 			Name: "streamhouse_transaction_ids_evicted_total", Help: "Total number of idle transactional ids that this node has evicted to free capacity for new ones.",
 		}),
-		commitLatency: f.NewHistogram(prometheus.HistogramOpts{
+		commitLatency: histogram.New(reg, histogram.Opts{
 			Name: "streamhouse_transaction_commit_seconds", Help: "Time that the coordinator takes to replicate the decision to commit a transaction, in seconds.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
+			Start: 0.0005, Count: 16,
 		}),
 		open: prometheus.NewDesc("streamhouse_transactions_open", "Number of open transactions that this node coordinates.", nil, nil),
 		undelivered: prometheus.NewDesc("streamhouse_transaction_undelivered_seconds",

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/stretchr/testify/require"
 
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/sampling"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
@@ -201,20 +203,63 @@ func TestGaugesOfALeaderAreCountedOnce(t *testing.T) {
 	})
 }
 
+// writeBatches sets the counters of a node that has committed the given number of batches, all of one size.
+func (n *testNode) writeBatches(batches int, size float64) {
+	h := histogram.New(nil, histogram.Opts{Start: 1, Count: 1})
+	for range batches {
+		h.Observe(size)
+	}
+	n.set(batchSizes, orders, h.AppendCounts(nil, batchSizes.scale)...)
+	n.set(producedRecords, orders, h.Sum())
+}
+
 func TestQuantilesComeFromSummedBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		c.run(1, func() {
-			c.n1.set(batchSizes, orders, 20, 0, 0, 0, 0, 0, 0, 0, 0, 0)
-			c.n2.set(batchSizes, orders, 0, 0, 60, 0, 0, 0, 0, 0, 0, 0) // from 4 to 16 records
-			c.n3.set(batchSizes, orders, 0, 0, 0, 0, 0, 0, 0, 0, 0, 20)
-			c.n3.set(producedRecords, orders, 700)
+			c.n1.writeBatches(50, 1)
+			c.n2.writeBatches(45, 5)
+			c.n3.writeBatches(5, 100)
 		})
-		require.Equal(t, last{"p50": 10, "p95": 65536, "p99": 65536, "average": 7}, c.latest("producer", "batch-sizes", Request{}))
+		want := last{"p50": 1, "p95": 5, "p99": 106, "average": 7.75}
+		require.InDeltaMapValues(t, want, c.latest("producer", "batch-sizes", Request{}), 0.4)
 		c.run(windowTicks, func() {})
 		require.Equal(t, last{"p50": 0, "p95": 0, "p99": 0, "average": 0}, c.latest("producer", "batch-sizes", Request{}))
-		c.run(1, func() { c.n1.set(batchSizes, orders, 30, 0, 0, 0, 0, 0, 0, 0, 0, 0) })
-		require.InDelta(t, 1, c.latest("producer", "batch-sizes", Request{})["p50"], 0, "a batch has at least one record")
+	})
+}
+
+func TestQuantilesOfAConstantDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
+		attempts := histogram.NewVec(c.n2.cfg.Registry, histogram.Opts{
+			Name: "streamhouse_s3_latency_seconds", Help: "Help.", Label: "operation", Start: 0.001, Count: 16,
+		})
+		for seconds := 0.0001; seconds < 200; seconds *= 1.7 {
+			c.run(windowTicks, func() {
+				attempts.With("PUT").Observe(seconds)
+				attempts.With("GET").Observe(1)
+			})
+			lines := c.latest("storage", "put-latency", Request{})
+			require.Len(t, lines, 3)
+			for name, got := range lines {
+				require.InEpsilon(t, seconds, got, 0.2, name)
+			}
+		}
+	})
+}
+
+func TestFieldThatANodeLacksIsUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
+		c.run(1, func() {})
+		res, err := c.n1.ReadSamples(&nodev1.ReadSamplesRequest{StepTicks: 1, Points: 3, Selections: []*nodev1.SampleSelection{{Field: "gone"}}})
+		require.NoError(t, err)
+		require.EqualValues(t, 3, res.GetResults()[0].GetUnknownPoints())
+
+		r := newResult(batchSizes, nil, 1, false)
+		r.add(&nodev1.SampleResult{}, "") // the response of release 0.6.0
+		require.True(t, r.finish([]bool{true}))
+		require.True(t, isAbsent(r.total()[0]))
 	})
 }
 

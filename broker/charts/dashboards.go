@@ -119,7 +119,7 @@ var dashboards = map[string][]panel{
 			quantiles(producerLatency)),
 		graph("Batch sizes", Count, noSamples,
 			"Records per committed batch, or 0 when there are no writes. Small batches reduce throughput; increase the producers' linger time to make them larger.",
-			sizeQuantiles(batchSizes), ratio("average", producedRecords, batchSizes)),
+			quantiles(batchSizes), ratio("average", producedRecords, batchSizes)),
 		graph("Error rates", PerSecond, noErrors,
 			"Rejected and failed produce requests per second, by error type. throttled means that producers must slow down, unavailable that there is no leader, outcome_unknown that the write may have succeeded, and not_found that the topic does not exist.",
 			byDetail(producerErrors)),

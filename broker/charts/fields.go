@@ -1,8 +1,7 @@
 package charts
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
@@ -53,8 +52,8 @@ type Field struct {
 	details []string
 	// operation restricts the field to the series with this value of the operation label.
 	operation string
-	// bounds holds the upper bounds of a histogram's buckets, without +Inf.
-	bounds []float64
+	// scale holds the buckets of a histogram.
+	scale *histogram.Scale
 	// remainder names a metric that holds the sum of the series that metric omits.
 	remainder string
 	// incomplete names a metric that has a series while metric lacks a part of the value with that key. The value is then
@@ -73,7 +72,10 @@ var (
 )
 
 func addField(s *schema, f Field) *Field {
-	f.schema, f.offset, f.width = s, s.width, len(f.bounds)+1
+	f.schema, f.offset, f.width = s, s.width, 1
+	if f.scale != nil {
+		f.width = f.scale.Len()
+	}
 	s.width += f.width
 	fieldsByID[f.id] = &f
 	for _, metric := range []string{f.metric, f.remainder} {
@@ -96,7 +98,7 @@ func metricField(s *schema, metric string, details ...string) *Field {
 
 var (
 	produced = &schema{labels: byTopic, maxSeries: 6000, maxColumns: 400, selected: true}
-	batches  = &schema{labels: byTopic, maxSeries: 5000, maxColumns: 400, selected: true}
+	batches  = &schema{labels: byTopic, maxSeries: 5000, maxColumns: 600, selected: true}
 	segments = &schema{labels: byTopic, maxSeries: 5000, maxColumns: 100, selected: true}
 )
 
@@ -104,8 +106,8 @@ var (
 var (
 	producedRecords = addField(produced, Field{id: string(sampling.ProducedRecords)})
 	producedBytes   = addField(produced, Field{id: string(sampling.ProducedBytes)})
-	producerLatency = addField(batches, Field{id: string(sampling.ProducerLatency), bounds: prometheus.ExponentialBuckets(0.0005, 2, 16)})
-	batchSizes      = addField(batches, Field{id: string(sampling.BatchSizes), bounds: prometheus.ExponentialBuckets(1, 4, 9)})
+	producerLatency = addField(batches, Field{id: string(sampling.ProducerLatency), scale: histogram.Seconds})
+	batchSizes      = addField(batches, Field{id: string(sampling.BatchSizes), scale: histogram.Counts})
 	segmentWrites   = addField(segments, Field{id: string(sampling.SegmentWrites)})
 	segmentFlushes  = addField(segments, Field{id: string(sampling.SegmentFlushes)})
 	producerErrors  = addField(&schema{labels: byTopic, maxSeries: 500, maxColumns: 30, detailed: true, selected: true}, Field{id: string(sampling.ProducerErrors)})
@@ -132,7 +134,7 @@ var (
 	storeErrors   = metricField(&schema{}, "s3_errors_total", "error_type")
 	putErrors     = addField(&schema{}, Field{id: "s3_put_errors", metric: "streamhouse_s3_errors_total", details: []string{"error_type"}, operation: "PUT"})
 	putLatency    = addField(&schema{}, Field{
-		id: "s3_put_latency", metric: "streamhouse_s3_latency_seconds", operation: "PUT", bounds: prometheus.ExponentialBuckets(0.001, 2, 16),
+		id: "s3_put_latency_buckets", metric: "streamhouse_s3_latency_seconds" + histogram.NativeSuffix, operation: "PUT", scale: histogram.Seconds,
 	})
 	objectBytes     = metricField(&schema{kind: sumGauge}, "object_bytes", "state")
 	shardSegments   = metricField(&schema{kind: maxGauge, labels: byShard, maxSeries: 200, maxColumns: 16}, "metadata_segments")
@@ -176,7 +178,7 @@ var oldestOpenTransaction = addField(&schema{kind: maxGauge, labels: byTopic, ma
 var (
 	transactionOutcomes = metricField(&schema{}, "transactions_total", "outcome")
 	commitLatency       = addField(&schema{}, Field{
-		id: "transaction_commit_seconds", metric: "streamhouse_transaction_commit_seconds", bounds: prometheus.ExponentialBuckets(0.0005, 2, 16),
+		id: "transaction_commit_buckets", metric: "streamhouse_transaction_commit_seconds" + histogram.NativeSuffix, scale: histogram.Seconds,
 	})
 	openTransactions    = metricField(&schema{kind: sumGauge}, "transactions_open")
 	undeliveredMarkers  = metricField(&schema{kind: maxGauge}, "transaction_undelivered_seconds")

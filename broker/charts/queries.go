@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
@@ -73,16 +74,13 @@ func cumulative(q *query) *query {
 }
 
 // perMinute converts the rates of a query from seconds to minutes.
-func perMinute(q *query) *query { return mapValues(q, func(v float32) float32 { return 60 * v }) }
-
-// mapValues makes a query pass each of its values through f.
-func mapValues(q *query, f func(float32) float32) *query {
+func perMinute(q *query) *query {
 	draw := q.draw
 	q.draw = func(in []*result) []Series {
 		lines := draw(in)
 		for _, line := range lines {
 			for i := range line.Values {
-				line.Values[i] = f(line.Values[i])
+				line.Values[i] *= 60
 			}
 		}
 		return lines
@@ -169,7 +167,7 @@ func quantiles(f *Field) *query {
 		for _, percent := range []int{50, 95, 99} {
 			values := make([]float32, in[0].points)
 			for point := range values {
-				values[point] = quantile(float64(percent)/100, f.bounds, buckets, point)
+				values[point] = quantile(float64(percent)/100, f.scale, buckets, point)
 			}
 			lines = append(lines, Series{"p" + strconv.Itoa(percent), values})
 		}
@@ -177,19 +175,9 @@ func quantiles(f *Field) *query {
 	}}
 }
 
-// sizeQuantiles is like quantiles for sizes of at least 1, whose first bucket must not be interpolated from 0.
-func sizeQuantiles(f *Field) *query {
-	return mapValues(quantiles(f), func(v float32) float32 {
-		if v > 0 {
-			return max(v, 1)
-		}
-		return v
-	})
-}
-
-// quantile estimates a quantile as PromQL's histogram_quantile does: it interpolates linearly within the bucket, and
-// returns the highest finite bound for the last bucket. It returns 0 if there are no observations.
-func quantile(q float64, bounds []float64, buckets [][]float32, point int) float32 {
+// quantile returns the value of the bucket that holds a quantile, or 0 if there are no observations. Interpolating within
+// the bucket would put the p99 of a constant load at the upper bound, up to 41% too high.
+func quantile(q float64, scale *histogram.Scale, buckets [][]float32, point int) float32 {
 	count := 0.0
 	for _, b := range buckets {
 		count += float64(b[point])
@@ -197,13 +185,10 @@ func quantile(q float64, bounds []float64, buckets [][]float32, point int) float
 	if count == 0 || isAbsent(float32(count)) {
 		return float32(count)
 	}
-	rank, lower := q*count, 0.0
-	for i, upper := range bounds {
-		n := float64(buckets[i][point])
-		if rank <= n {
-			return float32(lower + (upper-lower)*rank/n)
-		}
-		rank, lower = rank-n, upper
+	// The rates are rounded, which must not push a rank at the end of a bucket into the next one.
+	i, rank := 0, q*count*(1-1e-6)
+	for ; rank > float64(buckets[i][point]); i++ {
+		rank -= float64(buckets[i][point])
 	}
-	return float32(lower)
+	return float32(scale.Value(i))
 }

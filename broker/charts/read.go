@@ -148,7 +148,8 @@ func (r *reader) read(sel *nodev1.SampleSelection) *nodev1.SampleResult {
 	res := &nodev1.SampleResult{}
 	f := fieldsByID[sel.GetField()]
 	if f == nil {
-		return res // the caller runs another release
+		res.UnknownPoints = r.points // the caller runs another release
+		return res
 	}
 	t := r.tables[f.schema]
 	filter := r.filter.forLabels(t.labels)
@@ -174,6 +175,9 @@ func (r *reader) read(sel *nodev1.SampleSelection) *nodev1.SampleResult {
 	rest, unknownUntil := r.rest(t, f, filter, named)
 	for detail, h := range rest {
 		emit(sampling.Key{Topic: other, Detail: detail}, h, 0)
+	}
+	if f.scale != nil && len(res.GetSeries()) == 0 {
+		res.Series = append(res.Series, &nodev1.SampleSeries{Key: &nodev1.SampleKey{Topic: other}}) // see result.add
 	}
 	res.UnknownPoints = r.pointsUntil(t.kind, unknownUntil)
 	if t.selected && filter.topic != "" && r.cfg.Topics.Label(filter.topic) == other {

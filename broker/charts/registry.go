@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
@@ -104,11 +105,16 @@ func (r *Registry) sample(add addFunc, leads func(shard uint32) bool) (collected
 			if shard, ok := numberLabel(&m, "shard"); ok && !leads(uint32(shard)) {
 				continue
 			}
-			values = sampling.AppendValues(values[:0], &m)
 			for _, f := range fields {
-				if f.operation == "" || f.operation == label(&m, "operation") {
-					add(f, f.keyOf(&m), values...)
+				if f.operation != "" && f.operation != label(&m, "operation") {
+					continue
 				}
+				if h, ok := metric.(histogram.Metric); ok {
+					values = h.Series.AppendCounts(values[:0], f.scale)
+				} else {
+					values = append(values[:0], m.GetCounter().GetValue()+m.GetGauge().GetValue())
+				}
+				add(f, f.keyOf(&m), values...)
 			}
 		}
 	}

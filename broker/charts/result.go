@@ -54,6 +54,9 @@ func (r *result) restColumn(detail string, i int) []float32 {
 func (r *result) add(part *nodev1.SampleResult, detail string) {
 	k := r.field.schema.kind
 	r.unknownRest = max(r.unknownRest, min(int(part.GetUnknownPoints()), r.points))
+	if r.field.scale != nil && len(part.GetSeries()) == 0 {
+		r.unknownRest = r.points // a node of release 0.6.0 lacks these buckets, and does not say so
+	}
 	for _, s := range part.GetSeries() {
 		key := keyFromProto(s.GetKey())
 		if detail != "" {

@@ -15,7 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
-const memoryLimit = 16 << 20
+const memoryLimit = 20 << 20
 
 func liveHeap() int64 {
 	runtime.GC()

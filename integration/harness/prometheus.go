@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -24,6 +26,8 @@ type PrometheusOptions struct {
 	RuleFiles []string
 	// Alertmanager is the address to send alerts to. It is optional.
 	Alertmanager string
+	// NativeHistograms makes the server scrape the protobuf format, which has the native histograms.
+	NativeHistograms bool
 }
 
 // Prometheus is a real Prometheus server that scrapes a cluster's nodes.
@@ -35,6 +39,9 @@ type Prometheus struct {
 	tb testing.TB
 }
 
+// oldPrometheus matches the output of --version before release 3.8.
+var oldPrometheus = regexp.MustCompile(`version (2|3\.[0-7])\.`)
+
 // StartPrometheus starts a server that scrapes all nodes of the cluster as the job "streamhouse", with the node id in
 // the label "node". It waits until every node has been scraped. The server stops when the test ends.
 func StartPrometheus(tb testing.TB, c *Cluster, opts PrometheusOptions) *Prometheus {
@@ -45,7 +52,15 @@ func StartPrometheus(tb testing.TB, c *Cluster, opts PrometheusOptions) *Prometh
 	}
 	dir := tb.TempDir()
 	config := filepath.Join(dir, "prometheus.yml")
-	if err := os.WriteFile(config, []byte(prometheusConfig(c, opts)), 0o600); err != nil {
+	features, text := "exemplar-storage", prometheusConfig(c, opts)
+	if opts.NativeHistograms {
+		// Prometheus 3.9 replaced the feature flag with a setting, which the releases before 3.8 reject.
+		features += ",native-histograms"
+		if out, _ := exec.CommandContext(tb.Context(), path, "--version").Output(); !oldPrometheus.Match(out) {
+			text += "    scrape_native_histograms: true\n"
+		}
+	}
+	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		tb.Fatal(err)
 	}
 	p := &Prometheus{Addr: FreeAddr(tb), tb: tb}
@@ -53,7 +68,7 @@ func StartPrometheus(tb testing.TB, c *Cluster, opts PrometheusOptions) *Prometh
 		Name: "prometheus", Path: path,
 		Args: []string{
 			"--config.file=" + config, "--storage.tsdb.path=" + filepath.Join(dir, "tsdb"), "--web.listen-address=" + p.Addr,
-			"--query.lookback-delta=" + model.Duration(10*opts.ScrapeInterval).String(), "--enable-feature=exemplar-storage", "--log.level=warn",
+			"--query.lookback-delta=" + model.Duration(10*opts.ScrapeInterval).String(), "--enable-feature=" + features, "--log.level=warn",
 		},
 		LogPath: filepath.Join(logDir(tb), "prometheus.log"),
 	})

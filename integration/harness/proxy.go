@@ -57,6 +57,8 @@ type Request struct {
 	Method, Key string
 	// Status is the response status. It is 0 if the response is pending or the connection was closed without one.
 	Status int
+	// Received is when the request's headers arrived, and Answered when the response's were sent.
+	Received, Answered time.Time
 }
 
 // Proxy is a reverse proxy for an S3 server that counts requests, injects failures, and can make the server appear as
@@ -246,11 +248,11 @@ func (p *Proxy) track(w http.ResponseWriter, r *http.Request) *statusRecorder {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := len(p.requests)
-	p.requests = append(p.requests, Request{Method: operation(r), Key: r.URL.Path})
+	p.requests = append(p.requests, Request{Method: operation(r), Key: r.URL.Path, Received: time.Now()})
 	return &statusRecorder{ResponseWriter: w, onStatus: func(status int) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.requests[i].Status = status
+		p.requests[i].Status, p.requests[i].Answered = status, time.Now()
 	}}
 }
 

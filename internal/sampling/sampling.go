@@ -1,22 +1,15 @@
 // Package sampling lets a Prometheus collector report its values to the console's charts without depending on them.
 package sampling
 
-import (
-	"math"
-
-	dto "github.com/prometheus/client_model/go"
-)
-
 // Field names a sampled metric. Nodes exchange these names, so they must not change.
 type Field string
 
-// The fields that a Source reports. A histogram has one value for each bucket, including +Inf, and the values are not
-// cumulative.
+// The fields that a Source reports. A histogram has one value for each bucket of its histogram.Scale.
 const (
 	ProducedRecords       Field = "producer_records"
 	ProducedBytes         Field = "producer_bytes"
-	ProducerLatency       Field = "producer_latency"
-	BatchSizes            Field = "producer_batch_size"
+	ProducerLatency       Field = "producer_latency_buckets"
+	BatchSizes            Field = "producer_batch_size_buckets"
 	SegmentWrites         Field = "segment_writes"
 	SegmentFlushes        Field = "segment_flushes"
 	ProducerErrors        Field = "producer_errors"
@@ -42,19 +35,4 @@ type AddFunc func(f Field, key Key, values ...float64)
 type Source interface {
 	// Sample reports the current values. It may omit counters that are 0, but must report all others.
 	Sample(add AddFunc)
-}
-
-// AppendValues appends the values of a counter, a gauge or a histogram in the form that an AddFunc takes.
-func AppendValues(values []float64, m *dto.Metric) []float64 {
-	h := m.GetHistogram()
-	if h == nil {
-		return append(values, m.GetCounter().GetValue()+m.GetGauge().GetValue())
-	}
-	var below uint64
-	for _, b := range h.GetBucket() {
-		if !math.IsInf(b.GetUpperBound(), 1) { // +Inf is listed only if it has an exemplar
-			values, below = append(values, float64(b.GetCumulativeCount()-below)), b.GetCumulativeCount()
-		}
-	}
-	return append(values, float64(h.GetSampleCount()-below))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/streamhouse/streamhouse/internal/histogram"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
 
@@ -35,7 +36,7 @@ const (
 type Metrics struct {
 	requests *prometheus.CounterVec
 	errors   *prometheus.CounterVec
-	latency  *prometheus.HistogramVec
+	latency  *histogram.Vec
 }
 
 // NewMetrics registers the metrics and initializes all series to 0. reg may be nil.
@@ -48,14 +49,14 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		errors: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "streamhouse_s3_errors_total", Help: "Total number of failed object store requests, by whether they were retried (retry) or not (failed).",
 		}, []string{"operation", "error_type"}),
-		latency: f.NewHistogramVec(prometheus.HistogramOpts{
+		latency: histogram.NewVec(reg, histogram.Opts{
 			Name: "streamhouse_s3_latency_seconds", Help: "Duration of object store requests, including failed ones, in seconds.",
-			Buckets: prometheus.ExponentialBuckets(0.001, 2, 16),
-		}, []string{"operation"}),
+			Label: "operation", Start: 0.001, Count: 16,
+		}),
 	}
 	for _, op := range operations {
 		m.requests.WithLabelValues(op)
-		m.latency.WithLabelValues(op)
+		m.latency.With(op)
 		m.errors.WithLabelValues(op, errorRetry)
 		m.errors.WithLabelValues(op, errorFailed)
 	}
@@ -70,7 +71,7 @@ func (m *Metrics) begin(ctx context.Context, op string) (end func()) {
 	sc := trace.SpanContextFromContext(ctx)
 	return func() {
 		took := max(time.Since(start)-(rateLimitWait(ctx)-waited), 0)
-		tracing.Observe(m.latency.WithLabelValues(op), took.Seconds(), sc)
+		tracing.Observe(m.latency.With(op), took.Seconds(), sc)
 	}
 }
 

@@ -57,6 +57,9 @@ func TestRateLimit(t *testing.T) {
 				require.NoError(t, err)
 				var attempts uint64
 				for _, f := range families {
+					if f.GetName() != "streamhouse_s3_latency_seconds" {
+						continue
+					}
 					for _, m := range f.GetMetric() {
 						attempts += m.GetHistogram().GetSampleCount()
 						require.Zero(t, m.GetHistogram().GetSampleSum())

@@ -6,9 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
-	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 )
 
@@ -67,10 +65,7 @@ func TestCanceledAttempt(t *testing.T) {
 		_, err := WithRetry(WithMetrics(hangingBucket{}, m), RetryConfig{Metrics: m}).Head(ctx, "o")
 		require.ErrorIs(t, err, context.Canceled)
 		require.InDelta(t, 1, testutil.ToFloat64(m.requests.WithLabelValues(opHead)), 0)
-		latency := &dto.Metric{}
-		require.NoError(t, m.latency.WithLabelValues(opHead).(prometheus.Metric).Write(latency))
-		require.EqualValues(t, 1, latency.GetHistogram().GetSampleCount())
-		require.InDelta(t, 1, latency.GetHistogram().GetSampleSum(), 0.001)
+		require.InDelta(t, 1, m.latency.With(opHead).Sum(), 0.001)
 		for _, kind := range []string{errorRetry, errorFailed} {
 			require.Zero(t, testutil.ToFloat64(m.errors.WithLabelValues(opHead, kind)), kind)
 		}

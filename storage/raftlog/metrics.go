@@ -7,6 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/streamhouse/streamhouse/internal/histogram"
 )
 
 // Metrics holds the write metrics of a node's Raft logs. The metadata group has its own series, and all shards share
@@ -19,10 +21,10 @@ type Metrics struct {
 // NewMetrics registers the metrics; reg may be nil.
 func NewMetrics(reg prometheus.Registerer) Metrics {
 	f := promauto.With(reg)
-	seconds := f.NewHistogramVec(prometheus.HistogramOpts{
+	seconds := histogram.NewVec(reg, histogram.Opts{
 		Name: "streamhouse_log_write_seconds", Help: "Duration of a write to a Raft log, including its fsync, in seconds.",
-		Buckets: prometheus.ExponentialBuckets(0.000125, 2, 18),
-	}, []string{"group"})
+		Label: "group", Start: 0.000125, Count: 18,
+	})
 	written := f.NewCounterVec(prometheus.CounterOpts{
 		Name: "streamhouse_log_written_bytes_total", Help: "Size of the entries written to Raft logs, in bytes.",
 	}, []string{"group"})
@@ -34,7 +36,7 @@ func NewMetrics(reg prometheus.Registerer) Metrics {
 	}, []string{"file"})
 	writes := func(group string) *WriteMonitor {
 		w := &WriteMonitor{
-			seconds: seconds.WithLabelValues(group), written: written.WithLabelValues(group), readBack: readBack.WithLabelValues(group),
+			seconds: seconds.With(group), written: written.WithLabelValues(group), readBack: readBack.WithLabelValues(group),
 			newFiles: segments.WithLabelValues("new"), reusedFiles: segments.WithLabelValues("reused"), startTimes: make(map[uint64]time.Time),
 		}
 		f.NewGaugeFunc(prometheus.GaugeOpts{

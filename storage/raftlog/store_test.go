@@ -74,7 +74,7 @@ func TestWritesAreTimed(t *testing.T) {
 			require.Zero(t, cfg.Writes.oldest(time.Now()))
 			families, err := reg.Gather()
 			require.NoError(t, err)
-			require.Len(t, families, 5)
+			require.Len(t, families, 7)
 			require.Equal(t, "streamhouse_log_write_oldest_seconds", families[2].GetName())
 			require.Equal(t, "streamhouse_log_write_seconds", families[3].GetName())
 			counts := make(map[string]uint64)
