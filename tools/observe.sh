@@ -76,7 +76,7 @@ start alertmanager "$bin/alertmanager" --config.file="$root/deploy/alertmanager/
   --storage.path="$dir/alertmanager" --web.listen-address="$alertmanager" --cluster.listen-address=
 until_ready alertmanager listens "$alertmanager"
 start prometheus "$bin/prometheus" --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/prometheus" \
-  --web.listen-address="$prometheus" --enable-feature=exemplar-storage
+  --web.listen-address="$prometheus" --enable-feature=exemplar-storage,native-histograms
 until_ready prometheus listens "$prometheus"
 
 echo

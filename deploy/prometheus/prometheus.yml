@@ -15,6 +15,9 @@ alerting:
 
 scrape_configs:
   - job_name: streamhouse
+    # Accurate percentiles need native histograms. Up to Prometheus 3.7, pass --enable-feature=native-histograms.
+    # From 3.8, uncomment this setting instead:
+    # scrape_native_histograms: true
     # For nodes with TLS, uncomment the settings below. First create the certificate and grant the permission:
     #   streamhouse tls add-user prometheus
     #   streamhouse acl add --user prometheus --operation describe --cluster

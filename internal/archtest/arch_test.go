@@ -48,6 +48,7 @@ var areas = []area{
 	{"internal/deadletter", 1},
 	{"internal/decodecost", 1},
 	{"internal/sampling", 0},
+	{"internal/histogram", 0},
 	{"internal/topiclabel", 0},
 	{"internal/buffers", 0},
 	{"internal/cgroup", 0},
