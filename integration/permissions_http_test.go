@@ -92,6 +92,7 @@ var routeProbes = map[string]routeProbe{
 	"GET /topics/{topic}/search":   {query: "text=v"},
 
 	"POST /topics/{topic}/records/next": {body: `{"cursor":"none"}`, failure: "INVALID_FIELD", unaudited: true},
+	"POST /topics/{topic}/search/next":  {body: `{"cursor":"none"}`, failure: "INVALID_FIELD", unaudited: true},
 
 	"GET /topics/{topic}/partitions/{partition}/records/{offset}": {before: []string{writeProbeRecord}},
 

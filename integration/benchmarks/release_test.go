@@ -69,6 +69,7 @@ func BenchmarkRelease(b *testing.B) {
 	b.Run("failed-jobs", func(b *testing.B) { compareFailedJobsWithRelease(b, baseline) })
 	b.Run("failover", func(b *testing.B) { compareFailoverWithRelease(b, baseline) })
 	b.Run("fixed-rates", func(b *testing.B) { compareFixedRatesWithRelease(b, baseline) })
+	b.Run("search", func(b *testing.B) { compareSearchWithRelease(b, baseline) })
 	b.Run("single-records", func(b *testing.B) { compareSingleRecords(b, baseline) })
 	b.Run("sustained", func(b *testing.B) {
 		ours, theirs := startStreamHouse(b, setup{s3: true}).warm(b), startStreamHouse(b, setup{s3: true, binary: baseline}).warm(b)

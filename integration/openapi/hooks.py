@@ -74,6 +74,9 @@ def before_call(context, case, kwargs):
         case.body = case.body | {"id": TRANSACTIONAL_ID}
     if steer and operation == "ContinueRecords" and isinstance(case.body, dict) and "cursor" in case.body:
         case.body = case.body | {"cursor": os.environ["CURSOR"]}
+    if steer and operation == "ContinueSearch" and isinstance(case.body, dict) and "cursor" in case.body:
+        case.body = case.body | {"cursor": os.environ["SEARCH_CURSOR"]}
+        case.query = {}  # The cursor fits no other filter.
     if steer and operation == "CreateQueue" and isinstance(case.body, dict) and "topics" in case.body:
         case.body = case.body | {"topics": ["orders"]}
     if steer and operation == "SettleRecords" and isinstance(case.body, dict):

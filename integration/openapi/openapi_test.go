@@ -112,7 +112,7 @@ type client struct {
 	url, token string
 }
 
-// call sends a request that must succeed, and decodes the response into result unless that is nil.
+// call sends a request that must succeed, and decodes the response into result unless that is nil. A string gets the text.
 func (c *client) call(method, path, body string, result any) {
 	c.t.Helper()
 	req, err := http.NewRequestWithContext(c.t.Context(), method, c.url+path, strings.NewReader(body))
@@ -126,7 +126,9 @@ func (c *client) call(method, path, body string, result any) {
 	text, err := io.ReadAll(resp.Body)
 	require.NoError(c.t, err)
 	require.Less(c.t, resp.StatusCode, http.StatusMultipleChoices, "%s %s: %s", method, path, text)
-	if result != nil {
+	if raw, ok := result.(*string); ok {
+		*raw = string(text)
+	} else if result != nil {
 		require.NoError(c.t, json.Unmarshal(text, result))
 	}
 }
@@ -154,6 +156,10 @@ func (c *client) createResources() (env []string) {
 	}
 	c.call(http.MethodGet, "/topics/orders/records?limit=1", "", &page)
 	require.NotEmpty(c.t, page.Cursor)
+	var events string
+	c.call(http.MethodGet, "/topics/orders/search?limit=1", "", &events)
+	_, events, _ = strings.Cut(events, "\nid: ")
+	searchCursor, _, _ := strings.Cut(events, "\n")
 	var admin, disposable struct {
 		Secret string
 		Token  struct{ ID string }
@@ -163,7 +169,10 @@ func (c *client) createResources() (env []string) {
 	c.call(http.MethodPost, "/users/"+adminUser+"/tokens", "", &admin)
 	c.call(http.MethodPatch, "/users/"+adminUser, `{"admin":true}`, nil)
 	c.token = admin.Secret
-	return []string{"ADMIN_USER=" + adminUser, "ADMIN_TOKEN=" + admin.Secret, "DISPOSABLE_TOKEN_ID=" + disposable.Token.ID, "CURSOR=" + page.Cursor}
+	return []string{
+		"ADMIN_USER=" + adminUser, "ADMIN_TOKEN=" + admin.Secret, "DISPOSABLE_TOKEN_ID=" + disposable.Token.ID, "CURSOR=" + page.Cursor,
+		"SEARCH_CURSOR=" + searchCursor,
+	}
 }
 
 // createQueues creates the queues that hooks.py refers to, and returns the receipt of a delivery.

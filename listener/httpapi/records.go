@@ -49,11 +49,12 @@ type Header struct {
 
 // RecordPage is a page of records.
 type RecordPage struct {
-	Records               []Record `json:"records" doc:"The records. A page holds at most 2 MiB, so it can have fewer records than the limit."`
+	Records               []Record `json:"records" doc:"The records. A page holds at most 2 MiB, so it can have fewer records than the limit. With a time range, a page can be empty although more is true."`
 	NextCursor            string   `json:"next_cursor" doc:"The cursor of the next page. At the end of the log, it remains valid for polling."`
 	More                  bool     `json:"more" doc:"Whether the end of the log has not been reached yet, or its start when reading backward."`
 	Skipped               int64    `json:"skipped,omitzero" doc:"How many offsets this page has passed over because their records were deleted first, or lost before a recovery of the cluster."`
 	UnavailablePartitions []int32  `json:"unavailable_partitions,omitzero" doc:"The partitions whose leaders did not respond. Their newest records may be missing."`
+	EndedEarlyPartitions  []int32  `json:"ended_early_partitions,omitzero" doc:"The partitions that are not read to their end, because the rest was uploaded long after until_ms. Records that arrived more than an hour after their timestamps may be missing."`
 }
 
 // SourceParams are the parameters of every read.
@@ -95,11 +96,16 @@ type PositionParams struct {
 	Partition   Optional[int32]  `query:"partition" minimum:"0" doc:"The partition to read. The default is all partitions."`
 	From        string           `query:"from" enum:"start,end" default:"start" doc:"start reads forward. end reads backward, newest first."`
 	Offset      Optional[Offset] `query:"offset" doc:"Starts at this offset, or before it with from=end. It requires a partition."`
-	TimestampMs Optional[int64]  `query:"timestamp_ms" minimum:"0" doc:"Starts at the first record with at least this timestamp, or before that record with from=end."`
+	TimestampMs Optional[int64]  `query:"timestamp_ms" minimum:"0" doc:"Starts at the first record with at least this timestamp, or before that record with from=end. It is a position, so use since_ms and until_ms for a time range."`
+	SinceMs     Optional[int64]  `query:"since_ms" minimum:"0" doc:"Returns only the records with at least this timestamp."`
+	UntilMs     Optional[int64]  `query:"until_ms" minimum:"0" doc:"Returns only the records with a lower timestamp than this. It must not be before since_ms."`
 }
 
 func (p PositionParams) position() browse.Position {
-	return browse.Position{Backward: p.From == "end", Offset: (*int64)(p.Offset.Pointer()), TimestampMs: p.TimestampMs.Pointer()}
+	return browse.Position{
+		Backward: p.From == "end", Offset: (*int64)(p.Offset.Pointer()), TimestampMs: p.TimestampMs.Pointer(),
+		SinceMs: p.SinceMs.Pointer(), UntilMs: p.UntilMs.Pointer(),
+	}
 }
 
 type listRecordsInput struct {
@@ -107,7 +113,7 @@ type listRecordsInput struct {
 	PositionParams
 
 	Limit  int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"The highest number of records to return."`
-	Cursor string `query:"cursor" doc:"The next_cursor of the previous page. It determines the partitions, the direction and the position."`
+	Cursor string `query:"cursor" doc:"The next_cursor of the previous page. It determines the partitions, the direction, the time range and the position."`
 	WaitMs int64  `query:"wait_ms" minimum:"0" maximum:"25000" doc:"How long a forward read waits for a record at the end of the log."`
 }
 
@@ -160,6 +166,7 @@ func (s *Server) listRecords(ctx context.Context, in *listRecordsInput) (*Record
 	}
 	return &RecordPage{
 		Records: recordsOf(page.Records), NextCursor: page.Cursor, More: page.More, Skipped: page.Skipped, UnavailablePartitions: page.Unconfirmed,
+		EndedEarlyPartitions: page.EndedEarly,
 	}, nil
 }
 

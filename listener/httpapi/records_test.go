@@ -155,12 +155,46 @@ func TestSearchEvents(t *testing.T) {
 		var done SearchDone
 		require.NoError(t, decodeJSON([]byte(next().data), &done))
 		require.Positive(t, done.ScannedBytes)
-		require.Equal(t, SearchDone{SearchProgress{ScannedRecords: 3, ScannedBytes: done.ScannedBytes, TotalRecords: 3, ExaminedRecords: 3, Matches: 1}, "end"}, done)
+		require.Equal(t, SearchDone{SearchProgress{ScannedRecords: 3, ScannedBytes: done.ScannedBytes, TotalRecords: 3, ExaminedRecords: 3, Matches: 1}, "end", ""}, done)
 	}
 	next := f.recordEvents("/topics/t/search?text=hay&limit=1")
 	require.Equal(t, "records", next().name)
 	require.Contains(t, next().data, `"reason":"limit"`)
 	f.do(http.MethodGet, "/topics/none/search", "").requireError(http.StatusNotFound, "TOPIC_NOT_FOUND")
+}
+
+func TestSearchResumesAtItsCursor(t *testing.T) {
+	f := newRecordsFixture(t)
+	call[WrittenRecords](f, http.MethodPost, recordsPath, `{"records":[{"partition":3,"timestamp_ms":1,"value":"a1"},
+		{"partition":0,"timestamp_ms":3,"value":"a3"},{"partition":1,"timestamp_ms":2,"value":"a2"},{"timestamp_ms":2,"value":"b"}]}`)
+	next := f.recordEvents("/topics/t/search?text=a&from=end&limit=1")
+	first, last := next(), next()
+	require.Contains(t, first.data, `"value":"a3"`)
+	var done SearchDone
+	require.NoError(t, decodeJSON([]byte(last.data), &done))
+	require.Equal(t, last.id, done.NextCursor)
+
+	require.Contains(t, f.recordEvents("/topics/t/search?text=a&limit=1&cursor="+first.id)().data, `"value":"a2"`)
+	body := `{"cursor":"` + done.NextCursor + `"}`
+	require.Regexp(t, `(?s)"value":"a2".*"value":"a1".*"matches":2,"reason":"end"}`, f.do(http.MethodPost, "/topics/t/search/next?text=a", body).body)
+	f.do(http.MethodPost, "/topics/t/search/next?text=b", body).requireError(http.StatusBadRequest, "INVALID_FIELD")
+	f.header.Set("Last-Event-ID", first.id)
+	require.Contains(t, f.recordEvents("/topics/t/search?text=a&from=end&limit=1")().data, `"value":"a2"`)
+}
+
+func TestTimeRangeIgnoresStrayRecords(t *testing.T) {
+	f := newRecordsFixture(t)
+	call[WrittenRecords](f, http.MethodPost, recordsPath, `{"records":[{"partition":0,"timestamp_ms":9000,"value":"stray"},
+		{"partition":0,"timestamp_ms":1,"value":"old"},{"partition":0,"timestamp_ms":2,"value":"wanted"},{"partition":0,"timestamp_ms":3,"value":"new"}]}`)
+	for _, from := range []string{"start", "end"} {
+		query := "?since_ms=2&until_ms=3&from=" + from
+		page := call[RecordPage](f, http.MethodGet, recordsPath+query, "")
+		require.Len(t, page.Records, 1)
+		require.Equal(t, "wanted", *page.Records[0].Value)
+		require.Regexp(t, `(?s)"value":"wanted".*"examined_records":1,"matches":1,"reason":"end"`, f.do(http.MethodGet, "/topics/t/search"+query, "").body)
+	}
+	f.do(http.MethodGet, recordsPath+"?since_ms=3&until_ms=2", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
+	f.do(http.MethodGet, "/topics/t/search?since_ms=3&until_ms=2", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
 }
 
 func TestRecordRoutesCountInCoreMetrics(t *testing.T) {

@@ -1,8 +1,8 @@
 // Package browse reads topics for people and scripts: in pages, as a live tail, or in a search.
 //
 // A request has one lane for each partition that it reads. A lane is the range of offsets that remains to be read, and
-// it shrinks from the front or from the back. Pages and tails merge their lanes by time, and a search takes them in
-// turns. The node keeps no state between requests, because a cursor holds the position of every lane.
+// it shrinks from the front or from the back. Pages, tails and searches merge their lanes by time. The node keeps no
+// state between requests, because a cursor holds the position of every lane.
 package browse
 
 import (
@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/timerange"
 	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
@@ -22,7 +23,7 @@ const (
 	// AllPartitions selects every partition of a topic.
 	AllPartitions = -1
 	// MaxMergedPartitions limits the partitions of a page or a tail. Each of them costs a read for every page, and a
-	// few bytes in the cursor.
+	// few bytes in the cursor. A search merges groups of this many partitions.
 	MaxMergedPartitions = 2000
 	// MaxRecords limits the records in a page, and the matches of a search.
 	MaxRecords = 1000
@@ -41,6 +42,8 @@ type Browser struct {
 	searches connlimit.Limiter
 	// decoders is held while a read is decoded, and oversized for a read that does not fit into memory.
 	decoders, oversized slots
+	// rangePageBytes is a field so that tests can lower it.
+	rangePageBytes int
 }
 
 // New returns a Browser that uses a share of the node's limiter for responses.
@@ -48,7 +51,7 @@ func New(b *broker.Broker, responses *inflight.Limiter) *Browser {
 	return &Browser{
 		broker: b, memory: responses.Share(max(responses.MaxBytes()/memoryDivisor, 1)),
 		searches: connlimit.Limiter{Total: MaxSearches, PerHost: MaxSearchesPerUser},
-		decoders: make(slots, maxDecoders), oversized: make(slots, 1),
+		decoders: make(slots, maxDecoders), oversized: make(slots, 1), rangePageBytes: rangePageBytes,
 	}
 }
 
@@ -75,6 +78,8 @@ type Position struct {
 	Backward bool
 	// At most one of Offset and TimestampMs may be set. Offset requires a single partition.
 	Offset, TimestampMs *int64
+	// SinceMs and UntilMs leave out the records with an earlier timestamp than SinceMs, or at least UntilMs.
+	SinceMs, UntilMs *int64
 }
 
 // scope is the set of partitions that a request reads.
@@ -83,6 +88,9 @@ type scope struct {
 	browser *Browser
 	reader  *fetch.TopicReader
 	schemas *registry.Decoder // nil unless Decode is set
+	times   timerange.Range
+	// first leaves out the lower partitions, which a search has finished.
+	first int32
 }
 
 func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
@@ -94,7 +102,7 @@ func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
 	if src.Partition != AllPartitions {
 		err = reader.Require(ctx, src.Partition)
 	}
-	s := &scope{Source: src, browser: b, reader: reader}
+	s := &scope{Source: src, browser: b, reader: reader, times: timerange.All()}
 	if src.Decode {
 		s.schemas = b.broker.Registry().NewDecoder(reader.Topic().SchemaContext(), src.Topic, src.AvroBytes)
 	}
@@ -106,9 +114,9 @@ func (s *scope) partitions() []int32 {
 	if s.Partition != AllPartitions {
 		return []int32{s.Partition}
 	}
-	numbers := make([]int32, len(s.reader.Topic().PartitionIDs))
+	numbers := make([]int32, len(s.reader.Topic().PartitionIDs)-int(s.first))
 	for i := range numbers {
-		numbers[i] = int32(i)
+		numbers[i] = s.first + int32(i)
 	}
 	return numbers
 }

@@ -22,7 +22,7 @@ func TestSearchFindsAKeyThatIsUpdatedMeanwhile(t *testing.T) {
 	f.UploadAs(t, "a", id, 4)
 	f.Compact(t, id, "a", 3)
 	var found []Record
-	require.NoError(t, search.Run(t.Context(), func(r []Record) error { found = append(found, r...); return nil }, func(Progress) error { return nil }))
+	require.NoError(t, search.Run(t.Context(), func(r []Record, _ Progress) error { found = append(found, r...); return nil }))
 	require.Equal(t, []int64{3}, offsetsIn(found))
 	require.Equal(t, search.Progress().Total, search.Progress().Scanned)
 }
@@ -36,7 +36,7 @@ func TestSearchEndsAlthoughProducersOutrunIt(t *testing.T) {
 	require.NoError(t, err)
 	defer search.Close()
 
-	l := search.lanes[0]
+	l := search.group[0].lane
 	for round := range maxExtensions + 1 {
 		l.from = l.to
 		f.Script(t, id, "p")

@@ -2,7 +2,6 @@ package browse
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"encoding/json/jsontext"
 	"slices"
@@ -19,7 +18,7 @@ type Filter struct {
 	// header, or nil for any value.
 	HeaderKey   string
 	HeaderValue []byte
-	// Text must occur in the key, in the value, or in the name or the value of a header. ASCII case is ignored. It
+	// Text must occur in the key, in the value, or in the name or the value of a header. Case is ignored. It
 	// may also occur in the JSON of a decoded key or value.
 	Text string
 	// Field is a condition on the JSON of the value, or nil.
@@ -94,29 +93,4 @@ func (m *matcher) hasField(r *record.Record) bool {
 		m.parser = new(jsontext.Decoder)
 	}
 	return m.Field.matches(m.parser, value)
-}
-
-// appendLower appends src to dst with the letters A to Z in lower case.
-//
-// It converts eight bytes at a time. Adding 0x80-c to the low seven bits of a byte sets the high bit if they are at
-// least c, and never carries into the next byte. Two such sums therefore mark the bytes from 'A' to 'Z', and the mark
-// is shifted to the bit that distinguishes the cases.
-func appendLower(dst, src []byte) []byte {
-	const ones, highBits = 0x0101010101010101, 0x8080808080808080
-	n := len(dst)
-	dst = slices.Grow(dst, len(src))[:n+len(src)]
-	out := dst[n:]
-	for ; len(src) >= 8 && len(out) >= 8; src, out = src[8:], out[8:] {
-		w := binary.LittleEndian.Uint64(src)
-		low := w &^ highBits
-		upper := (low + (0x80-'A')*ones) &^ (low + (0x80-'Z'-1)*ones) &^ w & highBits
-		binary.LittleEndian.PutUint64(out, w|upper>>2)
-	}
-	for i, c := range src {
-		if 'A' <= c && c <= 'Z' {
-			c += 'a' - 'A'
-		}
-		out[i] = c
-	}
-	return dst
 }

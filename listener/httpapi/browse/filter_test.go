@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"unicode"
 	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
 
@@ -27,6 +29,13 @@ func TestTextIsFoundAsItIsShown(t *testing.T) {
 		{`{"a" : 1}`, `"a":1`, true},
 		{"left\u202eright", `t\u202er`, true},
 		{"\xca\xfe\x41", "FE 41", true},
+		{"Grüße aus ZÜRICH", "zürich", true},
+		{"Grüße aus zürich", "GRÜSSE AUS ZÜRICH", true},
+		{`{"city":"Z\u00dcRICH"}`, `z\u00fcrich`, true},
+		{"ΟΔΌΣ", "οδός", true},
+		{"\xff МОСКВА", "москва", true},
+		{"VIỆT NAM", "việt", true},
+		{"ZURICH", "zürich", false},
 		{"12", "31 32", false},
 		{`{"a":"x y"}`, `"a":"xy"`, false},
 		{`{"a":"x,y"}`, "x, y", false},
@@ -38,6 +47,21 @@ func TestTextIsFoundAsItIsShown(t *testing.T) {
 		}
 		require.Equal(t, c.stored, string(b))
 	}
+}
+
+// FuzzFoldedText changes the case of random letters, and finds the result by a part of the original.
+func FuzzFoldedText(f *testing.F) {
+	for seed := range uint64(20) {
+		f.Add(seed, "a long ASCII prefix, Zürich, Ὀδυσσεύς, Київ, ǆ, ⱥ, 𐐨, 北京, ẞ, ä")
+	}
+	f.Fuzz(func(t *testing.T, seed uint64, text string) {
+		rng, chars := rand.New(rand.NewPCG(seed, 5)), []rune(text+"é")
+		var changed []byte
+		for _, c := range chars {
+			changed = utf8.AppendRune(changed, unicode.To(rng.IntN(unicode.MaxCase), c))
+		}
+		require.True(t, newMatcher(Filter{Text: string(chars[rng.IntN(len(chars)):])}).matches(&record.Record{Value: changed}))
+	})
 }
 
 // FuzzEscapedText escapes random characters of a string, and finds it by a part and as a field.

@@ -31,7 +31,7 @@ type lane struct {
 	// gaps holds the lost offsets that reads have met, by the end of their segment. A read may go further than the lane
 	// finally moves, and meet a gap again, so a counter would not be exact.
 	gaps map[int64]gap
-	// examined counts the records that next has removed from the lane, whether they matched or not.
+	// examined counts the records of the time range that next has removed from the lane, whether they matched or not.
 	examined int64
 	// corrected holds the times that replace stray timestamps in a merge, by offset.
 	corrected map[int64]int64
@@ -39,6 +39,8 @@ type lane struct {
 	timesOnly bool
 	// extensions counts how often extend has moved the end.
 	extensions int
+	// endsEarly means that the time range has lowered to.
+	endsEarly bool
 }
 
 // gap is a range of offsets, [from, to), whose records were lost before a recovery.
@@ -60,6 +62,8 @@ type step struct {
 	accept func(*record.Record) bool
 	// onRead is called after each read with its size, once its memory is released. An error ends the step.
 	onRead func(ctx context.Context, bytes int) error
+	// timeline, unless it is nil, gets the stamp of each examined record.
+	timeline *timeline
 }
 
 // remaining returns the number of offsets in the lane.
@@ -73,15 +77,44 @@ func (l *lane) position() int64 {
 	return l.from
 }
 
+// farEnd returns the position of the lane once it is empty.
+func (l *lane) farEnd() int64 {
+	if l.backward {
+		return min(l.from, l.to)
+	}
+	return max(l.from, l.to)
+}
+
+// positionOf returns the position of the lane when the record at offset comes next.
+func (l *lane) positionOf(offset int64) int64 {
+	if l.backward {
+		return offset + 1
+	}
+	return offset
+}
+
+// ordered complements an offset or a time in a backward lane, so that it increases along every lane.
+func (l *lane) ordered(v int64) int64 {
+	if l.backward {
+		return ^v
+	}
+	return v
+}
+
+// orderedPosition returns the ordered offset of the record that comes next at a position.
+func (l *lane) orderedPosition(position int64) int64 {
+	if l.backward {
+		return ^(position - 1)
+	}
+	return position
+}
+
 // timeOf returns the time by which a merge ranks a record. It is complemented in a backward lane.
 func (l *lane) timeOf(r *record.Record) int64 {
 	if t, ok := l.corrected[r.Offset]; ok {
 		return t
 	}
-	if l.backward {
-		return ^r.TimestampMs
-	}
-	return r.TimestampMs
+	return l.ordered(r.TimestampMs)
 }
 
 // skipped returns how many of the offsets that have left the lane were lost, or deleted before they could be read.
@@ -114,6 +147,9 @@ func (l *lane) noteGap(f fetch.TopicRead) {
 
 // next removes some offsets from the lane, and returns the matching records among them in the lane's direction.
 func (l *lane) next(ctx context.Context, s step) ([]Record, error) {
+	if err := l.skipOlder(ctx); err != nil || l.remaining() == 0 {
+		return nil, err
+	}
 	if l.backward {
 		return l.nextBackward(ctx, s)
 	}
@@ -124,6 +160,7 @@ func (l *lane) next(ctx context.Context, s step) ([]Record, error) {
 			return false
 		}
 		copied := l.export(ctx, r)
+		copied.ordinal = l.examined
 		if size += copied.cost(); size > s.maxBytes && len(out) > 0 {
 			return false
 		}
@@ -161,11 +198,17 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 			keptBytes -= kept[0].cost()
 			kept[0], kept, preceding, dropped = Record{}, kept[1:], preceding[1:], true
 		}
+		if dropped && s.timeline != nil {
+			s.timeline.discardBelow(kept[0].Offset)
+		}
 		return true
 	}
 	for offset := start; offset < l.to; {
 		if windowBytes > 2*s.windowBytes {
 			l.span, l.examined = (l.to-offset+1)/2, examined
+			if s.timeline != nil {
+				s.timeline.discard()
+			}
 			return nil, nil
 		}
 		got, err := l.read(ctx, offset, s, keep)
@@ -173,6 +216,9 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 			return nil, err
 		}
 		offset, windowBytes, l.from = got.next, windowBytes+got.recordBytes, max(l.from, got.logStart)
+	}
+	for i := range kept {
+		kept[i].ordinal = l.examined - preceding[i] - 1
 	}
 	if dropped {
 		l.examined -= preceding[0]
@@ -189,7 +235,7 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 type readResult struct {
 	next     int64 // where the next read starts
 	logStart int64
-	// recordBytes is about the uncompressed size of the records that were examined.
+	// recordBytes is about the uncompressed size of the records that were read.
 	recordBytes int
 }
 
@@ -245,12 +291,19 @@ func (l *lane) decode(ctx context.Context, f fetch.TopicRead, s step, visit func
 			if current.Offset >= l.to {
 				break
 			}
-			if s.matcher.matches(&current) && !visit(&current) {
+			size := minRecordBytes + contentBytes(&current)
+			if got.recordBytes += size; !l.times.Contains(current.TimestampMs) {
+				continue
+			}
+			matches := s.matcher.matches(&current)
+			if matches && !visit(&current) {
 				got.next = current.Offset
 				return got, nil
 			}
 			l.examined++
-			got.recordBytes += minRecordBytes + contentBytes(&current)
+			if s.timeline != nil {
+				s.timeline.add(stamp{current.Offset, l.ordered(current.TimestampMs), int32(size), matches})
+			}
 		}
 		got.next = min(max(got.next, batch.NextOffset()), l.to)
 		if err := ctx.Err(); err != nil { // a read of compressed batches can expand to gigabytes

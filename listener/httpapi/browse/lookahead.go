@@ -66,6 +66,11 @@ func (l *lane) peek(ctx context.Context, maxRecords, maxBytes int) (records []Re
 		if err != nil {
 			break
 		}
+		if len(found) == 0 && l.hasRange() { // The next record of the range can be far away.
+			if maxBytes -= s.readBytes; maxBytes <= 0 {
+				break
+			}
+		}
 		for i := range found {
 			maxBytes -= found[i].SizeBytes
 		}

@@ -37,6 +37,8 @@ type merge struct {
 	looksAhead bool
 	// maxScanBytes is divided among the lanes. A lane's turn ends once it has read its part. 0 means no limit.
 	maxScanBytes int
+	// keepsOrder leaves out the records that could follow the rest of a lane whose turn has ended.
+	keepsOrder bool
 
 	mu     sync.Mutex
 	best   candidates // guarded by mu
@@ -59,10 +61,7 @@ func (a rank) compare(b rank) int {
 
 // after returns the rank of r, which follows a record of rank a in lane l.
 func (a rank) after(l *lane, r *record.Record) rank {
-	if l.backward {
-		return rank{max(a.time, l.timeOf(r)), l.partition, ^r.Offset}
-	}
-	return rank{max(a.time, l.timeOf(r)), l.partition, r.Offset}
+	return rank{max(a.time, l.timeOf(r)), l.partition, l.ordered(r.Offset)}
 }
 
 type candidate struct {
@@ -124,9 +123,16 @@ func (m *merge) drain(ctx context.Context, l *lane, lanes int) error {
 	s := step{matcher: newMatcher(m.filter), maxBytes: share, windowBytes: share}
 	s.onRead = func(_ context.Context, bytes int) error { laneBytes += bytes; return ctx.Err() }
 	l.span = int64(2*m.limit/lanes + 1)
+	start := l.position()
 	for offered := 0; offered < m.limit && l.remaining() > 0 && !rejected; readBytes = 2 * s.readBytes {
 		if m.maxScanBytes > 0 && laneBytes >= max(m.maxScanBytes/lanes, minReadBytes) {
-			break
+			if !m.keepsOrder {
+				break
+			}
+			if l.position() != start { // Otherwise, the next page would stop at the same place.
+				m.evictAbove(last)
+				break
+			}
 		}
 		s.readBytes, s.maxRecords = min(max(readBytes, minReadBytes), share), m.limit-offered
 		ahead := last
@@ -170,13 +176,29 @@ func (m *merge) offer(c candidate) bool {
 	heap.Push(&m.best, c)
 	m.bytes += c.record.cost()
 	for len(m.best) > m.limit || m.bytes > MaxPageBytes && len(m.best) > 1 {
-		evicted := heap.Pop(&m.best).(candidate)
-		m.bytes -= evicted.record.cost()
-		cutoff := evicted.rank
-		m.cutoff = &cutoff
-		m.leaveLocked(evicted)
+		m.evictLocked()
 	}
 	return m.admitsLocked(c.rank)
+}
+
+// evictAbove ends the result at a rank.
+func (m *merge) evictAbove(r rank) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for len(m.best) > 0 && m.best[0].rank.compare(r) > 0 {
+		m.evictLocked()
+	}
+	if r.offset++; m.admitsLocked(r) {
+		m.cutoff = &r
+	}
+}
+
+// evictLocked removes the highest rank from the result.
+func (m *merge) evictLocked() {
+	evicted := heap.Pop(&m.best).(candidate)
+	m.bytes -= evicted.record.cost()
+	m.cutoff = new(evicted.rank)
+	m.leaveLocked(evicted)
 }
 
 // leaveLocked notes that a record must go back into its lane.

@@ -34,6 +34,9 @@ type Page struct {
 	Skipped int64
 	// Unconfirmed lists the partitions whose leaders did not respond. Their newest records may be missing.
 	Unconfirmed []int32
+	// EndedEarly lists the partitions that are not read to their end, because the rest was uploaded long after the time
+	// range. Records that arrived that late are missing.
+	EndedEarly []int32
 }
 
 // Page reads a page of records, merged by time if it spans partitions.
@@ -49,20 +52,28 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := cursor{backward: req.Backward}
+	if s.times, err = req.times(); err != nil {
+		return nil, err
+	}
+	var at cursor
 	var bounds []fetch.Bounds
 	if req.Cursor != "" {
-		at, bounds, err = s.resume(ctx, req.Cursor)
-	} else if err = s.checkMergeable(); err == nil {
-		at.offsets, bounds, err = s.locate(ctx, req.Position)
+		at, bounds, err = s.resume(ctx, req.Cursor, req.Position)
+	} else {
+		at, bounds, err = s.startPages(ctx, req.Position)
 	}
 	if err != nil {
 		return nil, err
 	}
-	page := &Page{}
+	page := &Page{EndedEarly: at.early}
 	for {
 		lanes := s.lanes(at.offsets, bounds, at.backward)
-		if page.Records, err = b.merge(ctx, &merge{limit: req.Limit, looksAhead: true}, lanes); err != nil {
+		at.shorten(lanes)
+		m := &merge{limit: req.Limit, looksAhead: true}
+		if s.hasRange() {
+			m.maxScanBytes, m.keepsOrder = b.rangePageBytes, true
+		}
+		if page.Records, err = b.merge(ctx, m, lanes); err != nil {
 			return nil, err
 		}
 		for i, l := range lanes {
@@ -70,7 +81,7 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 			page.More = page.More || l.remaining() > 0 || l.extend() > 0
 			page.Skipped += l.skipped()
 		}
-		if len(page.Records) > 0 || at.backward || time.Until(until) <= 0 {
+		if len(page.Records) > 0 || at.backward || time.Until(until) <= 0 || s.hasRange() && (page.More || len(at.early) > 0) {
 			break
 		}
 		err := s.reader.Await(ctx, s.partitions(), at.offsets, min(time.Until(until), confirmInterval))
@@ -84,9 +95,26 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 			return nil, err
 		}
 	}
-	page.Cursor, page.Unconfirmed = s.cursorAt(at.offsets, at.backward), s.unconfirmed(bounds)
+	page.Cursor, page.Unconfirmed = at.String(), s.unconfirmed(bounds)
 	s.count(ctx, page.Records)
 	return page, nil
+}
+
+// startPages returns the cursor before the first page, and the bounds of the partitions.
+func (s *scope) startPages(ctx context.Context, at Position) (c cursor, bounds []fetch.Bounds, err error) {
+	if err = s.checkMergeable(); err != nil {
+		return c, nil, err
+	}
+	c = s.newCursor(at)
+	if c.offsets, bounds, err = s.locate(ctx, at); err != nil || !s.hasRange() {
+		return c, bounds, err
+	}
+	lanes := s.lanes(c.offsets, bounds, at.Backward)
+	c.early, err = s.narrow(ctx, lanes, bounds)
+	for i, l := range lanes {
+		c.offsets[i], c.ends = l.position(), append(c.ends, l.farEnd())
+	}
+	return c, bounds, err
 }
 
 // count counts records that the client receives.

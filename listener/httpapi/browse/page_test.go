@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/timerange"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -235,9 +236,16 @@ func TestTruncationKeepsTextValid(t *testing.T) {
 }
 
 func FuzzCursor(f *testing.F) {
-	f.Add(cursor{true, -5, AllPartitions, []int64{math.MaxInt64, 0, 7}}.String())
-	f.Add(cursor{false, 1, 3, []int64{42}}.String())
-	f.Add(cursor{false, 1, 3, []int64{-1}}.String())
+	plain := func(partition int32, offsets ...int64) cursor {
+		return cursor{incarnation: -5, partition: partition, offsets: offsets, times: timerange.All()}
+	}
+	f.Add(plain(AllPartitions, math.MaxInt64, 0, 7).String())
+	f.Add(plain(3, 42).String())
+	f.Add(plain(3, -1).String())
+	f.Add(cursor{
+		backward: true, partition: AllPartitions, offsets: []int64{9, 7}, ends: []int64{1, 7}, laneTimes: []int64{math.MinInt64, 5},
+		times: timerange.Range{UntilMs: 8}, fingerprint: -3, first: MaxMergedPartitions, early: []int32{1}, unconfirmed: []int32{0, 2001},
+	}.String())
 	f.Add("AAAA")
 	f.Fuzz(func(t *testing.T, text string) {
 		c, ok := parseCursor(text)

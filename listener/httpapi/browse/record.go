@@ -27,6 +27,9 @@ type Record struct {
 	Truncated bool
 	// DecodedKey and DecodedValue are nil unless the key or the value was decoded with a schema or a Format.
 	DecodedKey, DecodedValue *registry.Decoded
+
+	// ordinal is the number of records that the lane has examined before this one.
+	ordinal int64
 }
 
 // newRecord copies r out of its batch, so that a few small records do not keep large batches in memory.

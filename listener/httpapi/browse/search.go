@@ -2,66 +2,80 @@ package browse
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-const (
-	// searchConcurrency is how many partitions a search scans at a time.
-	searchConcurrency = 4
-	// searchWindowBytes is the size to which the windows of a backward search grow. Within a window, the search is a
-	// sequential reader, so the node prefetches for it and the cache evicts its blocks first.
-	searchWindowBytes = 32 << 20
-	// progressInterval is how often a search reports its progress.
-	progressInterval = 200 * time.Millisecond
-)
+// progressInterval is how often a search reports its progress.
+const progressInterval = 200 * time.Millisecond
 
 // SearchRequest is a request to find the records that match a filter.
 type SearchRequest struct {
 	Source
 	Position
 	Filter Filter
+	// Cursor continues an earlier search with the same filter. It takes precedence over Position.
+	Cursor string
 	// Limit is the number of matches after which the search stops.
 	Limit int
 }
 
-// Progress describes how far a search has come.
+// Progress describes how far a request of a search has come.
 type Progress struct {
+	// Cursor resumes the search after the matches that were passed on so far, on any node.
+	Cursor string
+	// More means that the cursor has not reached the end.
+	More bool
 	// Scanned and Total count offsets, which include the records that compaction has removed. In a topic without
-	// compaction, both exclude the markers and aborted records that the search has passed.
+	// compaction, both exclude the markers, aborted records and records of other times that the search has passed.
 	Scanned, Total int64
-	// Examined counts the records to which the filter was applied.
+	// Examined counts the records before the cursor to which the filter was applied, so it adds up over the requests of a
+	// search.
 	Examined int64
-	// Skipped counts the scanned offsets whose records were lost before a recovery, or deleted during the search.
+	// Skipped counts the offsets before the cursor whose records were lost before a recovery, or deleted during the search.
 	Skipped int64
 	// Bytes is the stored size of the batches that were read.
 	Bytes   int64
 	Matches int
-}
-
-// Search scans the records that existed when it was created. A forward search of a compacted topic also scans those that
-// are uploaded while it runs. It is not safe for concurrent use.
-//
-// The matches of one partition are returned in order. Partitions take turns, so their matches are interleaved, but not
-// sorted by time. A search by key also scans every partition, because producers can choose any partitioner.
-type Search struct {
 	// Unconfirmed lists the partitions whose leaders did not respond. Their newest records may not be scanned.
 	Unconfirmed []int32
+	// EndedEarly is like Page.EndedEarly.
+	EndedEarly []int32
+}
 
+// Search scans the records that existed when its first request started. A forward search of a compacted topic also
+// scans those that are uploaded while it runs. It is not safe for concurrent use.
+//
+// The matches come in the order that timeline.go defines, which depends only on the records. Groups of
+// MaxMergedPartitions are searched in turn. A search by key also scans every partition, because producers can choose
+// any partitioner.
+type Search struct {
 	req     SearchRequest
 	scope   *scope
-	lanes   []*lane
-	matches int
 	release func()
+	// origin holds the fields that all cursors of the search share.
+	origin cursor
+	// group holds the tracks that are being merged, and later those of the following groups.
+	group, later []*track
+	// due is signaled when matches can be sent.
+	due chan struct{}
 
-	mu       sync.Mutex
-	progress Progress // guarded by mu; without Matches
+	mu sync.Mutex
+	// changed is signaled when matches were taken, or the scan must stop.
+	changed sync.Cond
+	// active holds the unfinished tracks of the group by their frontiers, and ranked the matches that are waiting by
+	// their ranks. Both are guarded by mu.
+	active                     []*track
+	ranked                     []*match
+	rankedBytes, unrankedBytes int      // guarded by mu
+	wanted                     int      // guarded by mu; the limit minus the matches that were taken
+	readBytes                  int      // guarded by mu
+	progress                   Progress // guarded by mu; without what snapshotLocked adds for the current group
 }
 
 // Search prepares a search. The caller must call Close.
@@ -69,26 +83,35 @@ func (b *Browser) Search(ctx context.Context, req SearchRequest) (*Search, error
 	if err := checkLimit(req.Limit); err != nil {
 		return nil, err
 	}
-	s, err := b.open(ctx, req.Source)
+	scope, err := b.open(ctx, req.Source)
 	if err != nil {
 		return nil, err
 	}
-	release, err := b.admitSearch(ctx)
-	if err != nil {
+	if scope.times, err = req.times(); err != nil {
+		return nil, err
+	}
+	s := &Search{req: req, scope: scope, due: make(chan struct{}, 1), wanted: req.Limit, readBytes: maxReadBytes}
+	s.changed.L = &s.mu
+	if s.release, err = b.admitSearch(ctx); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline) // a stream has no deadline
 	defer cancel()
-	offsets, bounds, err := s.locate(ctx, req.Position)
+	if req.Cursor != "" {
+		err = s.resume(ctx)
+	} else {
+		err = s.start(ctx)
+	}
 	if err != nil {
-		release()
+		s.Close()
 		return nil, err
 	}
-	lanes := s.lanes(offsets, bounds, req.Backward)
-	return &Search{
-		Unconfirmed: s.unconfirmed(bounds), req: req, scope: s, lanes: lanes, progress: Progress{Total: remaining(lanes)},
-		release: release,
-	}, nil
+	s.progress.Unconfirmed, s.progress.EndedEarly = s.origin.unconfirmed, s.origin.early
+	for _, t := range s.later {
+		s.progress.Total += t.lane.remaining()
+	}
+	s.nextGroup()
+	return s, nil
 }
 
 // admitSearch takes one of the caller's slots for a search.
@@ -108,132 +131,139 @@ func (b *Browser) admitSearch(ctx context.Context) (release func(), err error) {
 // Close releases the slot of the search. It must be called once.
 func (s *Search) Close() { s.release() }
 
-// Progress returns the current progress.
+// nextGroup starts the next group of tracks. No scan may be running.
+func (s *Search) nextGroup() {
+	for _, t := range s.group {
+		s.progress.Examined += t.lane.examined
+		s.progress.Skipped += t.lane.skipped()
+	}
+	n := min(len(s.later), MaxMergedPartitions)
+	s.group, s.later = s.later[:n], s.later[n:]
+	s.active = slices.DeleteFunc(slices.Clone(s.group), func(t *track) bool { return t.lane.remaining() == 0 })
+	slices.SortFunc(s.active, func(a, b *track) int { return a.frontier.compare(b.frontier) })
+	// The first step of a lane copies little more than its share of the limit, because most further matches are surplus.
+	share := s.wanted
+	if n > 1 {
+		share = s.wanted/max(len(s.active), 1) + horizonOf(n).records + minLookaheadRecords
+	}
+	for _, t := range s.active {
+		t.maxMatches = share
+	}
+}
+
+// Progress returns the current progress. Its cursor is not valid after Run has failed.
 func (s *Search) Progress() Progress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := s.progress
-	p.Matches = s.matches
-	return p
+	return s.snapshotLocked()
 }
 
-// Run scans until it reaches the limit or the end. It calls onMatches and onProgress from the calling goroutine, and
-// the scan pauses while they block.
-func (s *Search) Run(ctx context.Context, onMatches func([]Record) error, onProgress func(Progress) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	found, done := make(chan []Record), make(chan struct{})
+// Run scans until it reaches the limit or the end. It calls onEvent from the calling goroutine, with the next matches or
+// periodically without any. The scan pauses while onEvent blocks.
+func (s *Search) Run(ctx context.Context, onEvent func([]Record, Progress) error) error {
+	ticker := time.NewTicker(progressInterval)
+	defer ticker.Stop()
+	if err := onEvent(nil, s.Progress()); err != nil {
+		return err
+	}
+	for {
+		if err := s.runGroup(ctx, ticker.C, onEvent); err != nil || s.wanted == 0 || len(s.later) == 0 {
+			return err
+		}
+		s.nextGroup()
+	}
+}
+
+// runGroup scans the current group, and passes on its matches. If the scan fails, it first passes on those that are due.
+func (s *Search) runGroup(ctx context.Context, ticks <-chan time.Time, onEvent func([]Record, Progress) error) error {
+	scanCtx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
 	var scanErr error
 	go func() {
 		defer close(done)
-		scanErr = s.scan(ctx, found)
+		scanErr = s.scan(scanCtx)
 	}()
 	defer func() { cancel(); <-done }()
-
-	ticker := time.NewTicker(progressInterval)
-	defer ticker.Stop()
-	err := onProgress(s.Progress())
-	for err == nil && s.matches < s.req.Limit {
+	for ended := false; !ended; {
 		select {
-		case records := <-found:
-			records = records[:min(len(records), s.req.Limit-s.matches)]
-			s.matches += len(records)
-			s.scope.count(ctx, records)
-			err = s.deliver(ctx, records, onMatches)
-		case <-ticker.C:
-			err = onProgress(s.Progress())
+		case <-s.due:
 		case <-done:
-			return scanErr
-		}
-	}
-	return err
-}
-
-// deliver waits for the memory of a response with the given matches, and passes them on.
-func (s *Search) deliver(ctx context.Context, records []Record, onMatches func([]Record) error) error {
-	bytes := 0
-	for i := range records {
-		bytes += records[i].cost()
-	}
-	if err := inflight.Reserve(ctx, s.scope.browser.capped(2*bytes)); err != nil { // encoding expands the records
-		return err
-	}
-	return onMatches(records)
-}
-
-// scan gives each lane one step in turn until all lanes are empty.
-func (s *Search) scan(ctx context.Context, found chan<- []Record) error {
-	queue := make(chan *lane, len(s.lanes))
-	for _, l := range s.lanes {
-		if l.remaining() > 0 {
-			queue <- l
-		}
-	}
-	lanes := len(queue)
-	eg, ctx := errgroup.WithContext(ctx)
-	for range min(lanes, searchConcurrency) {
-		eg.Go(func() error {
-			// A step returns only a lane's share of the limit, so that common matches come from all partitions.
-			st := step{
-				matcher: newMatcher(s.req.Filter), maxRecords: (s.req.Limit + lanes - 1) / lanes, maxBytes: maxReadBytes,
-				readBytes: maxReadBytes, windowBytes: searchWindowBytes, reserves: true, onRead: s.onRead,
+			ended = true
+		case <-ticks:
+			if err := onEvent(nil, s.Progress()); err != nil {
+				return err
 			}
-			for {
-				select {
-				case l := <-queue:
-					if err := s.advance(ctx, l, st, found); err != nil {
-						return err
-					}
-					if l.remaining() > 0 {
-						queue <- l
-					}
-				default:
-					return nil // each of the remaining lanes has a goroutine
+		}
+		if err := s.deliver(ctx, onEvent); err != nil || s.wanted == 0 {
+			return err
+		}
+	}
+	return scanErr
+}
+
+// deliver passes on the matches that are due, once there is memory for their response.
+func (s *Search) deliver(ctx context.Context, onEvent func([]Record, Progress) error) error {
+	for {
+		matches := s.takeDue()
+		if len(matches) == 0 {
+			return nil
+		}
+		records, bytes := make([]Record, 0, len(matches)), 0
+		for _, m := range matches {
+			if m.record == nil {
+				if err := s.readAgain(ctx, m); err != nil {
+					return err
 				}
 			}
-		})
-	}
-	return eg.Wait()
-}
-
-func (s *Search) onRead(ctx context.Context, bytes int) error {
-	s.mu.Lock()
-	s.progress.Bytes += int64(bytes)
-	s.mu.Unlock()
-	return s.scope.reader.Throttle(ctx, bytes)
-}
-
-// count adds a step to the progress.
-func (s *Search) count(offsets, skipped, examined int64) {
-	hidden := offsets - skipped - examined
-	if _, compacted := s.scope.reader.Topic().CompactionConfig(); compacted {
-		hidden = 0 // a read does not tell the gaps of transactions from those of compaction
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.progress.Scanned += offsets - hidden
-	s.progress.Total -= hidden
-	s.progress.Skipped += skipped
-	s.progress.Examined += examined
-}
-
-// advance takes one step in a lane.
-func (s *Search) advance(ctx context.Context, l *lane, st step, found chan<- []Record) error {
-	before, skipped, examined := l.remaining(), l.skipped(), l.examined
-	records, err := l.next(ctx, st)
-	if err != nil {
-		return err
-	}
-	s.count(before-l.remaining(), l.skipped()-skipped, l.examined-examined)
-	if added := l.extend(); added > 0 {
+			if m.record != nil {
+				records, bytes = append(records, *m.record), bytes+m.cost()
+			}
+			m.record = nil
+		}
 		s.mu.Lock()
-		s.progress.Total += added
+		s.progress.Matches += len(records)
+		s.progress.Skipped += int64(len(matches) - len(records))
+		p := s.snapshotLocked()
 		s.mu.Unlock()
-	}
-	if len(records) > 0 {
-		select {
-		case found <- records:
-		case <-ctx.Done():
+		s.scope.count(ctx, records)
+		if err := inflight.Reserve(ctx, s.scope.browser.capped(2*bytes)); err != nil { // encoding expands the records
+			return err
+		}
+		if err := onEvent(records, p); err != nil {
+			return err
 		}
 	}
-	return ctx.Err()
+}
+
+// takeDue removes the matches of the next event from the list. The size of a dropped record is unknown, so it gets an
+// event of its own.
+func (s *Search) takeDue() []*match {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, bytes := 0, 0
+	for _, m := range s.ranked[:s.dueLocked()] {
+		if n > 0 && (m.record == nil || s.ranked[0].record == nil || bytes+m.cost() > MaxPageBytes) {
+			break
+		}
+		n, bytes = n+1, bytes+m.cost()
+	}
+	taken := slices.Clone(s.ranked[:n])
+	s.ranked, s.rankedBytes, s.wanted = slices.Delete(s.ranked, 0, n), s.rankedBytes-bytes, s.wanted-n
+	s.changed.Broadcast()
+	return taken
+}
+
+// readAgain restores the record of a match, unless it was deleted in the meantime.
+func (s *Search) readAgain(ctx context.Context, m *match) error {
+	offset := m.before.position
+	if s.origin.backward {
+		offset--
+	}
+	l := &lane{scope: s.scope, partition: m.rank.partition, from: offset, to: offset + 1}
+	st := step{matcher: newMatcher(Filter{}), maxRecords: 1, readBytes: minReadBytes, reserves: true, onRead: s.onRead}
+	records, err := l.next(ctx, st)
+	if len(records) > 0 {
+		m.record = &records[0]
+	}
+	return err
 }

@@ -28,9 +28,10 @@ func (f *fixture) search(ctx context.Context, req SearchRequest) (found []Record
 		return nil, nil, err
 	}
 	defer s.Close()
-	err = s.Run(ctx,
-		func(records []Record) error { found = append(found, records...); return nil },
-		func(p Progress) error { reports = append(reports, p); return nil })
+	err = s.Run(ctx, func(records []Record, p Progress) error {
+		found, reports = append(found, records...), append(reports, p)
+		return nil
+	})
 	return found, append(reports, s.Progress()), err
 }
 
@@ -102,7 +103,7 @@ func TestSearchIsThrottledAndReportsProgress(t *testing.T) {
 		took := time.Since(start)
 		require.InDelta(t, 48, took.Seconds(), 12)
 		require.InDelta(t, int(took/progressInterval), len(reports), 3)
-		require.GreaterOrEqual(t, len(slices.Compact(reports)), 8, "the reports show each read")
+		require.GreaterOrEqual(t, len(slices.CompactFunc(reports, func(a, b Progress) bool { return a.Bytes == b.Bytes })), 8, "the reports show each read")
 	})
 }
 
@@ -160,6 +161,7 @@ func TestFilter(t *testing.T) {
 		{HeaderKey: "Via", HeaderValue: []byte("a=Proxy")},
 		{Text: "oRDER"},
 		{Text: "größe: xl"},
+		{Text: "GRÖ"},
 		{Text: "via"},
 		{Text: "PROXY"},
 	} {
@@ -170,7 +172,7 @@ func TestFilter(t *testing.T) {
 		{Key: []byte{}},
 		{HeaderKey: "via"},
 		{HeaderKey: "null", HeaderValue: []byte{}},
-		{Text: "GRÖ"},
+		{Text: "GRO"},
 		{Text: "7Gr"},
 		{Key: []byte("Order-7"), Text: "other"},
 	} {

@@ -75,22 +75,26 @@ func (b *Browser) Tail(ctx context.Context, req TailRequest) (*Tail, error) {
 	}
 	var at cursor
 	if req.Cursor != "" {
-		at, _, err = s.resume(ctx, req.Cursor)
+		at, _, err = s.resume(ctx, req.Cursor, Position{})
 	} else if err = s.checkMergeable(); err == nil {
 		at.offsets, _, err = s.locate(ctx, Position{Backward: true})
 	}
 	if err != nil {
 		return nil, err
 	}
-	if at.backward {
-		return nil, reason.Invalid("cursor", "belongs to a backward read")
+	if at.backward || s.hasRange() {
+		return nil, reason.Invalid("cursor", "belongs to a backward read, or to one with a time range")
 	}
 	now := time.Now()
 	return &Tail{scope: s, req: req, offsets: at.offsets, behind: true, confirmed: now, allowance: float64(req.MaxPerSecond), refilled: now}, nil
 }
 
 // Cursor returns the cursor that resumes the tail after the last event.
-func (t *Tail) Cursor() string { return t.scope.cursorAt(t.offsets, false) }
+func (t *Tail) Cursor() string {
+	c := t.scope.newCursor(Position{})
+	c.offsets = t.offsets
+	return c.String()
+}
 
 // Next waits until there are new records or skipped ones. If a lossless tail advances for a while without finding any,
 // Next returns an empty event, so that the client gets a newer cursor. The tail reads nothing between two calls, so a

@@ -24,6 +24,8 @@ var hexBytes = regexp.MustCompile(`^[[:xdigit:]]{2}( [[:xdigit:]]{2})+$`)
 type textMatcher struct {
 	needles []needle
 	binary  []byte // the bytes that the text spells in hexadecimal, or nil
+	// lower is appendLower, which is faster, unless the text needs appendFolded.
+	lower func(dst, src []byte) []byte
 
 	lowered, unescaped, squeezed []byte // reused for the field that is being searched
 }
@@ -37,19 +39,23 @@ type needle struct {
 	words    [][]byte
 }
 
-func newNeedle(text []byte) needle {
-	n := needle{text: appendLower(nil, text)}
+func (m *textMatcher) addNeedle(text []byte) {
+	n := needle{text: m.lower(nil, text)}
 	if bytes.ContainsAny(text, `"[`) && bytes.ContainsAny(text, jsonPunctuation) {
 		n.squeezed = appendSqueezed(nil, n.text)
 		n.words = bytes.FieldsFunc(n.squeezed, func(c rune) bool { return strings.ContainsRune(jsonPunctuation, c) })
 	}
-	return n
+	m.needles = append(m.needles, n)
 }
 
 func newTextMatcher(text string) textMatcher {
-	m := textMatcher{needles: []needle{newNeedle([]byte(text))}}
-	if plain := appendUnescaped(nil, []byte(text)); string(plain) != text { // the console shows control characters as escapes
-		m.needles = append(m.needles, newNeedle(plain))
+	m, plain := textMatcher{lower: appendLower}, appendUnescaped(nil, []byte(text))
+	if needsFolding(plain) {
+		m.lower = appendFolded
+	}
+	m.addNeedle([]byte(text))
+	if string(plain) != text { // the console shows control characters as escapes
+		m.addNeedle(plain)
 	}
 	if hexBytes.MatchString(text) {
 		m.binary, _ = hex.DecodeString(strings.ReplaceAll(text, " ", ""))
@@ -64,7 +70,7 @@ func (m *textMatcher) hasText(b []byte) bool {
 		return true
 	}
 	for depth := 0; len(b) > 0; depth++ {
-		m.lowered = appendLower(m.lowered[:0], b)
+		m.lowered = m.lower(m.lowered[:0], b)
 		for i := range m.needles {
 			if n := &m.needles[i]; bytes.Contains(m.lowered, n.text) || n.squeezed != nil && m.hasSqueezed(n) {
 				return true

@@ -47,7 +47,7 @@ func TestPagesAndSearchesSkipAbortedRecords(t *testing.T) {
 			require.NoError(t, err)
 			defer search.Close()
 			var found []Record
-			require.NoError(t, search.Run(t.Context(), func(r []Record) error { found = append(found, r...); return nil }, func(Progress) error { return nil }))
+			require.NoError(t, search.Run(t.Context(), func(r []Record, _ Progress) error { found = append(found, r...); return nil }))
 			require.Equal(t, want, offsetsIn(found))
 			p := search.Progress()
 			require.Equal(t, []int64{3, 3, 3}, []int64{p.Examined, p.Scanned, p.Total})

@@ -9,17 +9,17 @@ import { ApiError, errorOf, toApiError, type Call } from "./client";
 export async function readEvents(
   call: Call<ReadableStream<Uint8Array> | null>,
   signal: AbortSignal,
-  onEvent: (name: string, data: unknown) => void,
+  onEvent: (name: string, data: unknown, id?: string) => void,
 ): Promise<void> {
   try {
     const { data: body, error, response } = await call(signal);
     if (!response.ok) throw errorOf(error, response.status);
     if (!body) throw new ApiError("INTERNAL", "the response has no body");
     const parser = createParser({
-      onEvent: ({ event, data }) => {
+      onEvent: ({ event, data, id }) => {
         const value: unknown = JSON.parse(data);
         if (event === "error") throw errorOf(value, response.status);
-        onEvent(event ?? "message", value);
+        onEvent(event ?? "message", value, id);
       },
     });
     const decoder = new TextDecoder();

@@ -25,7 +25,7 @@ test("page through a topic from its end, its start, a time and an offset", async
   // The browser's zone is 5.5 hours ahead of UTC, and the input omits zero seconds.
   const local = new Date((ledger.partitions[0]?.[50]?.timestamp_ms ?? NaN) + 5.5 * 3_600_000).toISOString();
   await field(page, "Order").selectOption("From a time");
-  await field(page, "Local time").fill(local.slice(0, 19).replace(/:00$/, ""));
+  await field(page, "Start time").fill(local.slice(0, 19).replace(/:00$/, ""));
   await button(page, "Show").click();
   await expectOrders(page, 300, 1);
   expect((await cells(page, "Records", "Time"))[0]).toEqual([local.slice(0, 23).replace("T", " ")]);

@@ -1,8 +1,8 @@
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { api } from "../../api/client";
+import { api, type Result } from "../../api/client";
 import { useResource } from "../../api/resource";
-import type { Topic } from "../../api/schema";
+import type { RecordPage, Topic } from "../../api/schema";
 import { FirstSteps } from "../../components/first-steps";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
@@ -10,10 +10,10 @@ import { clock, plural } from "../../format";
 import { withQuery } from "../../router";
 import { readOnlyReason } from "../mirrors/states";
 import type { Source } from "./detail";
-import { Export } from "./export";
-import { MissingPartitions, RecordList, SkippedRecords, UncommittedNotice } from "./list";
+import { Export, ExportAll } from "./export";
+import { EndedEarly, MissingPartitions, RecordList, SkippedRecords, TimeRange, UncommittedNotice } from "./list";
 import { Search } from "./search";
-import { commonParams, parseSelection, positionParams, type Selection } from "./selection";
+import { commonParams, hasRange, isBackward, parseSelection, positionParams, type Selection } from "./selection";
 import { Tail } from "./tail";
 import { ReadingOptions, Toolbar } from "./toolbar";
 import { WriteRecord } from "./write";
@@ -48,6 +48,7 @@ export function Records({
     search.focus();
     search.setSelectionRange(search.value.length, search.value.length);
   }, [key]);
+  const reversed = (selection.untilMs ?? Infinity) < (selection.sinceMs ?? -Infinity);
   const written = (): void => {
     if (!selection.live) rerun();
     onWrite();
@@ -62,8 +63,13 @@ export function Records({
         <ReadingOptions reading={selection.reading} />
       </div>
       <UncommittedNotice reading={selection.reading} />
+      {hasRange(selection) && !selection.live && !reversed && <TimeRange {...selection} />}
       {selection.live ? (
         <Tail key={key} source={source} selection={selection} />
+      ) : reversed ? (
+        <p class="notice bad" role="alert">
+          The end time is before the start time.
+        </p>
       ) : selection.search ? (
         <Search key={key} source={source} selection={selection} />
       ) : (
@@ -81,6 +87,9 @@ export function Records({
 
 const pageRecords = 50;
 
+/** The pages of a time range can be empty while the node reads other records. The console follows them for this long. */
+const emptyPagesMs = 5000;
+
 /** Pages does not poll, so that records stay in place while the viewer reads them. */
 function Pages(props: { topic: Topic; source: Source; selection: Selection; cursor?: string }): VNode {
   const { topic, source, selection, cursor } = props;
@@ -89,10 +98,23 @@ function Pages(props: { topic: Topic; source: Source; selection: Selection; curs
   const first = { path, query: { ...query, partition, ...positionParams(selection) } };
   const page = useResource(
     [first, cursor],
-    (signal) =>
-      cursor
-        ? api.POST("/topics/{topic}/records/next", { params: { path, query }, body: { cursor }, signal })
-        : api.GET("/topics/{topic}/records", { params: first, signal }),
+    async (signal) => {
+      const read = (cursor?: string): Promise<Result<RecordPage>> =>
+        cursor
+          ? api.POST("/topics/{topic}/records/next", { params: { path, query }, body: { cursor }, signal })
+          : api.GET("/topics/{topic}/records", { params: first, signal });
+      const deadline = performance.now() + emptyPagesMs;
+      let result = await read(cursor);
+      while (
+        result.data?.more &&
+        result.data.records.length === 0 &&
+        !result.data.skipped &&
+        performance.now() < deadline
+      ) {
+        result = await read(result.data.next_cursor);
+      }
+      return result;
+    },
     0,
   );
   const coverage = (records: { partition: number }[]): string => {
@@ -114,7 +136,14 @@ function Pages(props: { topic: Topic; source: Source; selection: Selection; curs
   return (
     <div class="card">
       <Loaded resource={page}>
-        {({ records, more, skipped, next_cursor: next, unavailable_partitions: missing }) => (
+        {({
+          records,
+          more,
+          skipped,
+          next_cursor: next,
+          unavailable_partitions: missing,
+          ended_early_partitions: early,
+        }) => (
           <>
             <div class="card-head">
               <span class="muted">
@@ -122,16 +151,28 @@ function Pages(props: { topic: Topic; source: Source; selection: Selection; curs
                 {coverage(records)}, read at {clock(page.loadedMs ?? 0)}
               </span>
               <div class="actions">
-                <Export {...source} records={records} />
+                <Export {...source} records={records} partial={more || cursor !== undefined} />
+                {(more || cursor) && hasRange(selection) && (
+                  <ExportAll label="Export the time range" topic={topic.name} selection={selection} />
+                )}
                 {refresh}
               </div>
             </div>
             <SkippedRecords count={skipped} />
             <MissingPartitions partitions={missing} />
+            <EndedEarly partitions={early} />
             {records.length > 0 ? (
               <RecordList source={source} records={records} />
             ) : (
-              <Empty title={missing ? "No records are available" : "There are no records here"} />
+              <Empty
+                title={
+                  missing
+                    ? "No records are available"
+                    : more
+                      ? "No records were found yet"
+                      : "There are no records here"
+                }
+              />
             )}
             {(more || cursor) && (
               <div class="card-foot">
@@ -142,7 +183,7 @@ function Pages(props: { topic: Topic; source: Source; selection: Selection; curs
                 )}
                 {more && (
                   <a class="button" href={withQuery({ cursor: next })} onClick={() => scrollTo(0, 0)}>
-                    {selection.from === "end" ? "Older records" : "Newer records"}
+                    {isBackward(selection) ? "Older records" : "Newer records"}
                   </a>
                 )}
               </div>

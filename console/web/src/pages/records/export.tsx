@@ -1,10 +1,11 @@
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
-import { api, request, toApiError } from "../../api/client";
+import { useEffect, useState } from "preact/hooks";
+import { api, ApiError, request, toApiError } from "../../api/client";
 import type { Record as LogRecord } from "../../api/schema";
 import { Text } from "../../components/text";
-import { sentence } from "../../format";
-import { readingParams, type Reading } from "./selection";
+import { bytes, count, numbered, plural, sentence } from "../../format";
+import { runSearch } from "./search-request";
+import { readingParams, type Reading, type Selection } from "./selection";
 
 export function download(parts: BlobPart[], fileName: string): void {
   const link = document.createElement("a");
@@ -14,32 +15,31 @@ export function download(parts: BlobPart[], fileName: string): void {
   URL.revokeObjectURL(link.href);
 }
 
-/** Export saves records as JSON Lines in the form of the API. It reads the truncated ones again, in full. */
-export function Export({ topic, records, reading }: { topic: string; records: LogRecord[]; reading: Reading }): VNode {
-  const [busy, setBusy] = useState(false);
+const lineOf = (record: LogRecord): string => `${JSON.stringify(record)}\n`;
+
+interface ButtonProps {
+  label: string;
+  topic: string;
+  disabled?: boolean;
+  /** Returns the content of the file, and may report how many records it has so far. */
+  collect: (signal: AbortSignal, onProgress: (records: number) => void) => Promise<BlobPart[]>;
+}
+
+/** ExportButton saves a whole file or none, because nothing in a partial file would show that it is partial. */
+function ExportButton({ label, topic, disabled, collect }: ButtonProps): VNode {
+  const [abort, setAbort] = useState<AbortController>();
+  const [records, setRecords] = useState(0);
   const [error, setError] = useState("");
-  const save = async (): Promise<void> => {
-    const lines: string[] = [];
-    for (const shown of records) {
-      const params = {
-        path: { topic, partition: shown.partition, offset: shown.offset },
-        query: readingParams(reading),
-      };
-      const record = shown.truncated
-        ? await request((signal) =>
-            api.GET("/topics/{topic}/partitions/{partition}/records/{offset}", { params, signal }),
-          )
-        : shown;
-      lines.push(`${JSON.stringify(record)}\n`);
-    }
-    download(lines, `${topic}.jsonl`);
-  };
+  useEffect(() => () => abort?.abort(), [abort]);
   const start = (): void => {
-    setBusy(true);
+    const run = new AbortController();
+    setAbort(run);
+    setRecords(0);
     setError("");
-    save()
-      .catch((cause: unknown) => setError(toApiError(cause).message))
-      .finally(() => setBusy(false));
+    collect(run.signal, setRecords)
+      .then((parts) => download(parts, `${topic}.jsonl`))
+      .catch((cause: unknown) => setError(run.signal.aborted ? "" : toApiError(cause).message))
+      .finally(() => setAbort(undefined));
   };
   return (
     <>
@@ -48,9 +48,80 @@ export function Export({ topic, records, reading }: { topic: string; records: Lo
           Nothing was exported. <Text>{sentence(error)}</Text>
         </span>
       )}
-      <button class="quiet" disabled={busy || records.length === 0} onClick={start}>
-        Export JSON Lines
+      <button class="quiet" disabled={disabled} onClick={abort ? () => abort.abort() : start}>
+        {abort ? `Cancel the export (${count(records)})` : label}
       </button>
     </>
   );
+}
+
+interface ExportProps {
+  topic: string;
+  records: LogRecord[];
+  reading: Reading;
+  /** The selection has more records than these. */
+  partial?: boolean;
+}
+
+/** Export saves records as JSON Lines in the form of the API. It reads the truncated ones again, in full. */
+export function Export({ topic, records, reading, partial }: ExportProps): VNode {
+  const collect: ButtonProps["collect"] = async (abort, onProgress) => {
+    const lines: string[] = [];
+    for (const shown of records) {
+      const params = {
+        path: { topic, partition: shown.partition, offset: shown.offset },
+        query: readingParams(reading),
+      };
+      const record = shown.truncated
+        ? await request(
+            (signal) => api.GET("/topics/{topic}/partitions/{partition}/records/{offset}", { params, signal }),
+            abort,
+          )
+        : shown;
+      onProgress(lines.push(lineOf(record)));
+    }
+    return lines;
+  };
+  const label = partial ? `Export the ${count(records.length)} shown` : "Export JSON Lines";
+  return <ExportButton label={label} topic={topic} disabled={records.length === 0} collect={collect} />;
+}
+
+/** The browser holds the whole file before it saves it. */
+const maxExportBytes = 256 << 20;
+const recordsPerRequest = 1000;
+
+/** ExportAll is like Export, but saves every record of a selection. */
+export function ExportAll({ label, topic, selection }: { label: string; topic: string; selection: Selection }): VNode {
+  const collect: ButtonProps["collect"] = async (signal, onProgress) => {
+    const parts: Blob[] = [];
+    let [records, size] = [0, 0];
+    let cursor: string | undefined;
+    do {
+      const done = await runSearch(
+        { topic, selection, cursor, limit: recordsPerRequest, whole: true },
+        signal,
+        (event) => {
+          const part = new Blob(event.records.map(lineOf));
+          parts.push(part);
+          size += part.size;
+          records += event.records.length;
+          if (size > maxExportBytes) {
+            throw new ApiError(
+              "REQUEST_TOO_LARGE",
+              `the records exceed ${bytes(maxExportBytes)}; use streamhouse consume`,
+            );
+          }
+          onProgress(records);
+        },
+      );
+      if (done.skipped)
+        throw new ApiError("CORRUPT_DATA", `${plural(done.skipped, "record was", "records were")} deleted or lost`);
+      if (done.unavailable_partitions) {
+        throw new ApiError("NO_LEADER", `there is no leader for ${numbered("partition", done.unavailable_partitions)}`);
+      }
+      cursor = done.next_cursor;
+    } while (cursor);
+    return parts;
+  };
+  return <ExportButton label={label} topic={topic} collect={collect} />;
 }

@@ -6,7 +6,7 @@ import { Text } from "../../components/text";
 import { dateTime, numbered, plural } from "../../format";
 import { readable } from "../../json";
 import { RecordDetail, type Source } from "./detail";
-import { recordHref } from "./selection";
+import { recordHref, type Selection } from "./selection";
 
 const previewChars = 240;
 const previewBytes = 32;
@@ -24,6 +24,31 @@ export function MissingPartitions({ partitions = [] }: { partitions?: number[] }
   if (partitions.length === 0) return null;
   const named = numbered("partition", partitions);
   return <p class="notice warning">The newest records may be missing, because there is no leader for {named}.</p>;
+}
+
+/** EndedEarly says that a page or a search may lack the records that arrived long after their time. */
+export function EndedEarly({ partitions = [] }: { partitions?: number[] }): VNode | null {
+  if (partitions.length === 0) return null;
+  return (
+    <p class="notice neutral">
+      What {numbered("partition", partitions)} received more than an hour after the end time was not read. Remove the
+      end time to find records that arrived that late.
+    </p>
+  );
+}
+
+/** TimeRange shows how the console has understood the times, including their zone. */
+export function TimeRange({ sinceMs, untilMs }: Pick<Selection, "sinceMs" | "untilMs">): VNode {
+  const show = (ms: number): string => {
+    if (Number.isNaN(new Date(ms).getTime())) return dateTime(ms);
+    const parts = new Intl.DateTimeFormat("en", { timeZoneName: "longOffset" }).formatToParts(ms);
+    const zone = parts.find((part) => part.type === "timeZoneName")?.value ?? "";
+    return `${dateTime(ms, ms % 1000 === 0 ? "s" : "ms")} ${zone.replace("GMT", "UTC")}`;
+  };
+  const ends = [];
+  if (sinceMs !== undefined) ends.push(`at or after ${show(sinceMs)}`);
+  if (untilMs !== undefined) ends.push(`before ${show(untilMs)}`);
+  return <p class="notice neutral">This view has only records dated {ends.join(" and ")}.</p>;
 }
 
 export function SkippedRecords({ count = 0 }: { count?: number }): VNode | null {

@@ -2,7 +2,13 @@ import { oneOf } from "../../components/form";
 import { href } from "../../router";
 
 export const scopes = { text: "Anywhere", key: "Exact key", header: "Header", field: "JSON field" };
-export const starts = { end: "Newest first", start: "Oldest first", offset: "From an offset", time: "From a time" };
+export const starts = {
+  end: "Newest first",
+  start: "Oldest first",
+  offset: "From an offset",
+  time: "From a time",
+  before: "Back from a time",
+};
 
 export const isolations = { read_committed: "Committed only", read_uncommitted: "Also open and aborted" };
 export const formats = {
@@ -57,20 +63,28 @@ export interface Selection {
   partition?: number;
   /** Offsets stay strings, because they can exceed the integers that a JavaScript number holds exactly. */
   offset?: string;
-  timeMs?: number;
+  /** The time range, which includes its start but not its end. */
+  sinceMs?: number;
+  untilMs?: number;
   live: boolean;
   reading: Reading;
 }
 
+export const isTimed = (from: Selection["from"]): boolean => from === "time" || from === "before";
+export const isBackward = (s: Selection): boolean => s.from === "end" || s.from === "before";
+export const hasRange = (s: Selection): boolean => s.sinceMs !== undefined || s.untilMs !== undefined;
+
 export function parseSelection(query: URLSearchParams): Selection {
   const number = (name: string): number | undefined => (query.get(name) ? Number(query.get(name)) : undefined);
+  const from = oneOf(starts, query.get("from"), "end");
   return {
     search: query.get("q") ?? "",
     scope: oneOf(scopes, query.get("in"), "text"),
-    from: oneOf(starts, query.get("from"), "end"),
+    from,
     partition: number("partition"),
     offset: query.get("offset") ?? undefined,
-    timeMs: number("time"),
+    sinceMs: isTimed(from) ? number("time") : undefined,
+    untilMs: isTimed(from) ? number("until") : undefined,
     live: query.has("live"),
     reading: parseReading((name) => query.get(name)),
   };
@@ -83,10 +97,14 @@ export function commonParams(s: Selection): Reading & { partition?: number; max_
   return { partition: s.partition, max_value_bytes: previewBytes, ...readingParams(s.reading) };
 }
 
-export function positionParams(s: Selection): { from?: "start" | "end"; offset?: string; timestamp_ms?: number } {
+export function positionParams(s: Selection): {
+  from?: "start" | "end";
+  offset?: string;
+  since_ms?: number;
+  until_ms?: number;
+} {
   if (s.from === "offset") return { offset: s.offset };
-  if (s.from === "time") return { timestamp_ms: s.timeMs };
-  return { from: s.from };
+  return { from: isBackward(s) ? "end" : "start", since_ms: s.sinceMs, until_ms: s.untilMs };
 }
 
 export function filterParams(s: Selection): { text?: string; key?: string; header?: string; field?: string } {

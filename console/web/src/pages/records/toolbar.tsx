@@ -8,6 +8,7 @@ import {
   avroEncodings,
   formats,
   isolations,
+  isTimed,
   parseReading,
   scopes,
   starts,
@@ -22,12 +23,24 @@ const placeholders = {
   field: "customer.city=Berlin or total>100",
 };
 
+interface TimeInputProps {
+  label?: string;
+  name?: string;
+  initialMs?: number;
+  /** An optional time starts empty, and a required one five minutes ago. */
+  optional?: boolean;
+}
+
 /** TimeInput edits a local time. Its value parses with new Date. */
-export function TimeInput({ initialMs }: { initialMs?: number }): VNode {
-  const [initial] = useState(() => dateTime(initialMs ?? Date.now() - 5 * 60_000).replace(" ", "T"));
+export function TimeInput({ label = "Local time", name = "time", initialMs, optional }: TimeInputProps): VNode {
+  const [initial] = useState(() =>
+    optional && initialMs === undefined ? "" : dateTime(initialMs ?? Date.now() - 5 * 60_000).replace(" ", "T"),
+  );
   return (
-    <Field label="Local time">
-      {(link) => <input {...link} type="datetime-local" name="time" step={1} defaultValue={initial} required />}
+    <Field label={label}>
+      {(link) => (
+        <input {...link} type="datetime-local" name={name} step={1} defaultValue={initial} required={!optional} />
+      )}
     </Field>
   );
 }
@@ -66,13 +79,16 @@ export function Toolbar({
     event.preventDefault();
     const values = new Values(new FormData(event.currentTarget as HTMLFormElement, event.submitter));
     const live = values.checked("live");
+    const time = (name: string): number | undefined =>
+      live || values.text(name) === "" ? undefined : new Date(values.text(name)).getTime();
     const url = href(["topics", topic.name, "records"], {
       q: scope === "text" ? values.text("q") : values.raw("q"),
       in: scope === "text" ? undefined : scope,
       from: from === "end" || live ? undefined : from,
       partition: values.number("partition"),
       offset: live ? undefined : values.text("offset"),
-      time: from === "time" && !live ? new Date(values.text("time")).getTime() : undefined,
+      time: time("time"),
+      until: time("until"),
       live: live ? 1 : undefined,
       ...selection.reading,
     });
@@ -91,7 +107,12 @@ export function Toolbar({
       <Select label="Match" options={scopes} value={scope} onChange={setScope} />
       <Select label="Order" options={starts} value={from} onChange={setFrom} />
       {from === "offset" && <OffsetInput initial={selection.offset} />}
-      {from === "time" && <TimeInput initialMs={selection.timeMs} />}
+      {isTimed(from) && (
+        <>
+          <TimeInput label="Start time" initialMs={selection.sinceMs} optional={from === "before"} />
+          <TimeInput label="End time" name="until" initialMs={selection.untilMs} optional={from === "time"} />
+        </>
+      )}
       <NumberInput
         key={from === "offset"}
         label="Partition"

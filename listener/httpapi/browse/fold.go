@@ -1,0 +1,89 @@
+package browse
+
+import (
+	"encoding/binary"
+	"slices"
+	"sync"
+	"unicode"
+	"unicode/utf8"
+)
+
+const ones, highBits = 0x0101010101010101, 0x8080808080808080
+
+// needsFolding reports whether text has a letter beyond ASCII that has another case.
+func needsFolding(text []byte) bool {
+	return utf8.Valid(text) && slices.ContainsFunc([]rune(string(text)), func(c rune) bool {
+		return c >= utf8.RuneSelf && (unicode.SimpleFold(c) != c || foldRune(c) != c)
+	})
+}
+
+// foldRune goes through the upper case, because some letters have two lowercase forms, such as the Greek sigma.
+func foldRune(c rune) rune { return unicode.ToLower(unicode.ToUpper(c)) }
+
+// shortFolds caches foldRune for the characters of two bytes, which include most alphabets with cases.
+var shortFolds = sync.OnceValue(func() *[1 << 11]rune {
+	var folds [1 << 11]rune
+	for c := range folds {
+		folds[c] = foldRune(rune(c))
+	}
+	return &folds
+})
+
+// appendFolded appends src to dst with all letters in one case. It keeps the bytes that are not UTF-8.
+func appendFolded(dst, src []byte) []byte {
+	folds := shortFolds()
+	for len(src) > 0 {
+		if n := asciiPrefix(src); n > 0 {
+			dst, src = appendLower(dst, src[:n]), src[n:]
+			continue
+		}
+		c, size := utf8.DecodeRune(src)
+		switch {
+		case size == 1:
+			dst = append(dst, src[0])
+		case c == 'ß' || c == 'ẞ': // Its usual upper case is SS.
+			dst = append(dst, "ss"...)
+		case size == 2:
+			dst = utf8.AppendRune(dst, folds[c])
+		default:
+			dst = utf8.AppendRune(dst, foldRune(c))
+		}
+		src = src[size:]
+	}
+	return dst
+}
+
+// asciiPrefix returns the number of bytes before the first one that is not ASCII.
+func asciiPrefix(b []byte) (n int) {
+	for n+8 <= len(b) && binary.LittleEndian.Uint64(b[n:])&highBits == 0 {
+		n += 8
+	}
+	for n < len(b) && b[n] < utf8.RuneSelf {
+		n++
+	}
+	return n
+}
+
+// appendLower appends src to dst with the letters A to Z in lower case.
+//
+// It converts eight bytes at a time. Adding 0x80-c to the low seven bits of a byte sets the high bit if they are at
+// least c, and never carries into the next byte. Two such sums therefore mark the bytes from 'A' to 'Z', and the mark
+// is shifted to the bit that distinguishes the cases.
+func appendLower(dst, src []byte) []byte {
+	n := len(dst)
+	dst = slices.Grow(dst, len(src))[:n+len(src)]
+	out := dst[n:]
+	for ; len(src) >= 8 && len(out) >= 8; src, out = src[8:], out[8:] {
+		w := binary.LittleEndian.Uint64(src)
+		low := w &^ highBits
+		upper := (low + (0x80-'A')*ones) &^ (low + (0x80-'Z'-1)*ones) &^ w & highBits
+		binary.LittleEndian.PutUint64(out, w|upper>>2)
+	}
+	for i, c := range src {
+		if 'A' <= c && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		out[i] = c
+	}
+	return dst
+}
