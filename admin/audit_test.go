@@ -75,7 +75,7 @@ func TestDestructiveTopicChangesAreAuditedWithoutSecurity(t *testing.T) {
 
 	a.requireNone(alter(TopicOptions{}, fsm.ConfigRetentionMs, "-1"))
 	a.requireNone(alter(TopicOptions{ValidateOnly: true}, fsm.ConfigRetentionMs, "5000"))
-	a.requireOne(alter(TopicOptions{}, fsm.ConfigRetentionMs, "5000"), `retention.ms:5000.* Previously: retention.ms=-1\.`)
+	a.requireOne(alter(TopicOptions{}, fsm.ConfigRetentionMs, "5000"), `alter topic t: set retention.ms=5000\. Previously: retention.ms=-1\.`)
 	a.requireNone(alter(TopicOptions{}, fsm.ConfigRetentionMs, "5000"))
 	a.requireOne(alter(TopicOptions{}, fsm.ConfigCleanupPolicy, "compact,delete"), `Previously: cleanup.policy=delete\.`)
 	a.requireNone(alter(TopicOptions{}, fsm.ConfigDeletionProtection, "true"))
@@ -84,7 +84,7 @@ func TestDestructiveTopicChangesAreAuditedWithoutSecurity(t *testing.T) {
 	a.requireOne(alter(TopicOptions{}, fsm.ConfigDeletionProtection, "false"), `Previously: deletion.protection.enable=true\.`)
 
 	line := a.requireOne(f.DeleteTopics(ctx, refs)[0].Err, `delete topic t\b.* Previously: id [-0-9a-f]{36}, partitions 1, uploaded bytes 0\.$`)
-	require.Contains(t, line, "retention.ms:5000")
+	require.Contains(t, line, "retention.ms=5000")
 	require.Len(t, a.messages(ctx), 6)
 
 	f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeAccess{Mode: "enforce", AddAcls: []*metav1.Acl{
@@ -150,9 +150,9 @@ func TestForcedMirrorChangesAreAuditedWithoutSecurity(t *testing.T) {
 	force := &streamhousev1.PromoteMirrorRequest{Name: "old", Topics: []string{"orders"}, Force: true, DryRun: true}
 	a.requireNone(errorOf(f.PromoteMirror(ctx, force)))
 	force.DryRun = false
-	a.requireOne(errorOf(f.PromoteMirror(ctx, force)), `force=true.* Previously: orders had the state mirroring and the end offsets \[0 0\]; source`)
+	a.requireOne(errorOf(f.PromoteMirror(ctx, force)), `force=true.* Previously: orders had the state mirroring and the end offsets 0 0; source`)
 	a.requireNone(errorOf(f.PromoteMirror(ctx, force)))
 	require.Error(t, errorOf(f.DeleteMirror(ctx, &streamhousev1.DeleteMirrorRequest{Name: "old"})))
 	a.requireOne(errorOf(f.DeleteMirror(ctx, &streamhousev1.DeleteMirrorRequest{Name: "old", DeleteTopics: true})),
-		`delete mirror "old".* Previously: payroll had the state paused .*; source \["source.test:9092"\]`)
+		`delete mirror "old".* Previously: payroll had the state paused .*; source source.test:9092`)
 }

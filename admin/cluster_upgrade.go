@@ -14,7 +14,11 @@ func (a *Cluster) HoldUpgrade(ctx context.Context, r *streamhousev1.HoldUpgradeR
 	if err := a.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
 		return nil, err
 	}
-	if err := a.auth.AuditChange(ctx, a.cfg.HoldUpgrade(ctx, r.GetHold()), "set hold=%t for the upgrade", r.GetHold()); err != nil {
+	action := "finish"
+	if r.GetHold() {
+		action = "hold"
+	}
+	if err := a.auth.AuditChange(ctx, a.cfg.HoldUpgrade(ctx, r.GetHold()), "%s the upgrade", action); err != nil {
 		return nil, err
 	}
 	return &streamhousev1.HoldUpgradeResponse{FeatureLevel: a.meta.View().FeatureLevel()}, nil

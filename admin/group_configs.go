@@ -1,12 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -71,5 +73,5 @@ func (a *Groups) tryGroupConfigChange(ctx context.Context, group string, change 
 	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.AlterGroupConfig{
 		Group: group, SetConfig: change.Set, UnsetConfig: change.Unset, Replace: change.Replace, ConfigChecksum: change.BasedOn,
 	}))
-	return a.auth.AuditChange(ctx, err, "set the configs of %s to %q", access.Group(group), config)
+	return a.auth.AuditChange(ctx, err, "set the configs of %s %s", access.Group(group), cmp.Or(events.Configs("to", config), "to their defaults"))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 // mayLoseData reports whether a request deletes copies, or gives up records or state of the source.
@@ -49,7 +50,8 @@ func mirrorLoss(before *fsm.View, r mirrorChange, res any) (d auth.Destructive, 
 			d.Topics, parts, lost = append(d.Topics, t.Name), append(parts, describeCopy(before, t, report)), true
 		}
 	}
-	parts = append(parts, fmt.Sprintf("source %q, topics %q, keep=%t", m.Spec.GetSource(), m.Spec.GetTopics(), m.Spec.GetKeep()))
+	parts = append(parts, events.Join(
+		events.List("source", m.Spec.GetSource()), events.List("topics", m.Spec.GetTopics()), events.If(m.Spec.GetKeep(), "keep=true")))
 	d.Resource, d.Previous = access.Cluster, strings.Join(parts, "; ")
 	return d, lost
 }
@@ -72,7 +74,7 @@ func affectedCopies(res any) map[string]*streamhousev1.MirrorTopic {
 	return topics
 }
 
-// describeCopy returns text such as "orders had the state paused and the end offsets [17 40]". report may be nil.
+// describeCopy returns text such as "orders had the state paused and the end offsets 17 40". report may be nil.
 func describeCopy(view *fsm.View, t *fsm.Topic, report *streamhousev1.MirrorTopic) string {
 	var ends []int64
 	for _, id := range t.PartitionIDs {
@@ -84,7 +86,7 @@ func describeCopy(view *fsm.View, t *fsm.Topic, report *streamhousev1.MirrorTopi
 	for _, p := range report.GetPartitions() {
 		behind += max(p.GetSourceEndOffset()-p.GetEndOffset(), 0)
 	}
-	text := fmt.Sprintf("%s had the state %s and the end offsets %v", t.Name, view.MirrorState(t), ends)
+	text := fmt.Sprintf("%s had the state %s and %s", t.Name, view.MirrorState(t), events.List("the end offsets", ends))
 	if behind > 0 {
 		text += fmt.Sprintf(", at least %d behind the source", behind)
 	}

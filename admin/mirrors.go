@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror"
 )
@@ -25,7 +26,7 @@ type mirrorChange interface {
 
 // changeMirror authorizes, serves and audits a request.
 func changeMirror[Request mirrorChange, Response any](ctx context.Context, a *Mirrors, r Request,
-	serve func(context.Context, Request) (*Response, error), action, details string,
+	serve func(context.Context, Request) (*Response, error), action string, details ...string,
 ) (*Response, error) {
 	if err := a.auth.Authorize(auth.WithDryRun(ctx, r.GetDryRun()), access.Alter, access.Cluster); err != nil {
 		return nil, err
@@ -33,7 +34,7 @@ func changeMirror[Request mirrorChange, Response any](ctx context.Context, a *Mi
 	if r.GetDryRun() {
 		return serve(ctx, r)
 	}
-	change := fmt.Sprintf("%s mirror %.100q with %s", action, r.GetName(), details)
+	change := fmt.Sprintf("%s mirror %.100q%s", action, r.GetName(), events.Prefixed(" with ", details...))
 	if !mayLoseData(r) {
 		res, err := serve(ctx, r)
 		return res, a.auth.AuditChange(ctx, err, "%s", change)
@@ -67,28 +68,28 @@ func (a *Mirrors) AlterMirror(ctx context.Context, r *streamhousev1.AlterMirrorR
 
 // PauseMirror stops the copying of some topics, or of everything.
 func (a *Mirrors) PauseMirror(ctx context.Context, r *streamhousev1.PauseMirrorRequest) (*streamhousev1.PauseMirrorResponse, error) {
-	return changeMirror(ctx, a, r, a.cfg.Mirrors.Pause, "pause", fmt.Sprintf("topics=%q", r.GetTopics()))
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Pause, "pause", events.List("topics", r.GetTopics()))
 }
 
 // ResumeMirror continues after a pause or a fault.
 func (a *Mirrors) ResumeMirror(ctx context.Context, r *streamhousev1.ResumeMirrorRequest) (*streamhousev1.ResumeMirrorResponse, error) {
-	return changeMirror(ctx, a, r, a.cfg.Mirrors.Resume, "resume", fmt.Sprintf("skip=%t topics=%q", r.GetSkip(), r.GetTopics()))
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Resume, "resume", events.If(r.GetSkip(), "skip=true"), events.List("topics", r.GetTopics()))
 }
 
 // ResetMirror deletes the copies of topics, and copies them again.
 func (a *Mirrors) ResetMirror(ctx context.Context, r *streamhousev1.ResetMirrorRequest) (*streamhousev1.ResetMirrorResponse, error) {
-	return changeMirror(ctx, a, r, a.cfg.Mirrors.Reset, "reset", fmt.Sprintf("topics=%q", r.GetTopics()))
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Reset, "reset", events.List("topics", r.GetTopics()))
 }
 
 // PromoteMirror starts a planned promotion, or carries out a forced one.
 func (a *Mirrors) PromoteMirror(ctx context.Context, r *streamhousev1.PromoteMirrorRequest) (*streamhousev1.PromoteMirrorResponse, error) {
-	return changeMirror(ctx, a, r, a.cfg.Mirrors.Promote, "promote",
-		fmt.Sprintf("force=%t accept_incomplete=%t topics=%q", r.GetForce(), r.GetAcceptIncomplete(), r.GetTopics()))
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Promote, "promote", events.If(r.GetForce(), "force=true"),
+		events.If(r.GetAcceptIncomplete(), "accept_incomplete=true"), events.List("topics", r.GetTopics()))
 }
 
 // DeleteMirror deletes a mirror, and optionally its topics that are not promoted.
 func (a *Mirrors) DeleteMirror(ctx context.Context, r *streamhousev1.DeleteMirrorRequest) (*streamhousev1.DeleteMirrorResponse, error) {
-	return changeMirror(ctx, a, r, a.cfg.Mirrors.Delete, "delete", fmt.Sprintf("delete_topics=%t", r.GetDeleteTopics()))
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Delete, "delete", events.If(r.GetDeleteTopics(), "delete_topics=true"))
 }
 
 // ListMirrors summarizes all mirrors.

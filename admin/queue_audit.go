@@ -90,7 +90,7 @@ func (a *Queues) auditQueueChange(ctx context.Context, err error, view *fsm.View
 		}
 	}
 	if c.GetDelete() {
-		d.Detail = fmt.Sprintf(", config %v", view.GroupConfig(c.GetGroup()))
+		d.Detail = describeConfigs(view.GroupConfig(c.GetGroup()))
 	}
 	return a.auth.AuditDestructive(ctx, err, d, "%s", change)
 }

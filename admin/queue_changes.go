@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -54,7 +55,7 @@ func (a *Queues) CreateQueue(ctx context.Context, r *streamhousev1.CreateQueueRe
 		if err := a.completeQueueChange(ctx, view, c, nil, change.add); err != nil {
 			return err
 		}
-		return a.commitChange(ctx, view, c, "create queue %q on topics %q with configs %q", name, r.GetTopics(), c.GetSetConfig())
+		return a.commitChange(ctx, view, c, "create queue %q: %s%s", name, events.List("topics", r.GetTopics()), describeConfigs(c.GetSetConfig()))
 	})
 }
 
@@ -84,8 +85,9 @@ func (a *Queues) AlterQueue(ctx context.Context, r *streamhousev1.AlterQueueRequ
 		if err := a.completeQueueChange(ctx, view, c, kept, change.add); err != nil {
 			return err
 		}
-		return a.commitChange(ctx, view, c, "alter queue %q: set %q, unset %q, add topics %q, remove topics %q",
-			name, c.GetSetConfig(), c.GetUnsetConfig(), r.GetAddTopics(), r.GetRemoveTopics())
+		return a.commitChange(ctx, view, c, "alter queue %q%s", name, events.Prefixed(": ",
+			events.Configs("set", c.GetSetConfig()), events.List("unset", c.GetUnsetConfig()),
+			events.List("add topics", r.GetAddTopics()), events.List("remove topics", r.GetRemoveTopics())))
 	})
 }
 
@@ -124,11 +126,6 @@ func (a *Queues) checkQueueChange(ctx context.Context, r *streamhousev1.AlterQue
 	}
 	if c.config, err = groupconfig.ParseChange(fsm.GroupConfigChange{Set: r.GetSetConfig(), Unset: r.GetUnsetConfig()}); err != nil {
 		return c, err
-	}
-	for _, key := range slices.Sorted(maps.Keys(c.config.Set)) { // Only Kafka's API has ever accepted an unusable string.
-		if err := groupconfig.CheckUsable(key, c.config.Set[key]); err != nil {
-			return c, err
-		}
 	}
 	return c, queue.CheckName(name)
 }

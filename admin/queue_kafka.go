@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/offsetset"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
@@ -245,5 +246,5 @@ func (a *Queues) DeleteShareOffsets(ctx context.Context, name string, topics []S
 	if len(removed) == 0 {
 		return nil
 	}
-	return a.commitChange(ctx, view, c, "alter queue %q: remove topics %q", name, removed)
+	return a.commitChange(ctx, view, c, "alter queue %q%s", name, events.Prefixed(": ", events.List("remove topics", removed)))
 }

@@ -129,8 +129,11 @@ func TestCreateQueueAppliesDefaultsAndExplainsRejections(t *testing.T) {
 
 func TestDescribeQueueExplainsUnusableValues(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) {
-		require.NoError(t, f.create("q", map[string]string{groupconfig.DeliveryLimit: "5000"}, "jobs"))
-		require.NoError(t, f.alter(&streamhousev1.AlterQueueRequest{SetConfig: map[string]string{groupconfig.LockDurationMs: "7200000"}}))
+		unusable := map[string]string{groupconfig.DeliveryLimit: "5000", groupconfig.LockDurationMs: "7200000"}
+		require.ErrorContains(t, f.create("q", unusable, "jobs"), "must be from 1 to 1000")
+		f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterGroupConfig{Group: "q", SetConfig: unusable}))
+		require.NoError(t, f.create("q", nil, "jobs"))
+		require.NoError(t, f.alter(&streamhousev1.AlterQueueRequest{SetConfig: unusable}))
 		require.ErrorContains(t, f.alter(&streamhousev1.AlterQueueRequest{SetConfig: map[string]string{groupconfig.AutoOffsetReset: "none"}}), "must be earliest")
 		noted := make(map[string]string)
 		for _, c := range f.state(t.Context()).GetConfigs() {

@@ -43,7 +43,11 @@ func (a *Scaling) PinPartitions(ctx context.Context, r *streamhousev1.PinPartiti
 		return nil, err
 	}
 	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.PinPartitions{PartitionIds: ids, Pinned: r.GetPinned()}))
-	return &streamhousev1.PinPartitionsResponse{}, a.auth.AuditChange(ctx, err, "set pinned=%t for the partitions %v", r.GetPinned(), partitionSets(view, ids))
+	action := "unpin"
+	if r.GetPinned() {
+		action = "pin"
+	}
+	return &streamhousev1.PinPartitionsResponse{}, a.auth.AuditChange(ctx, err, "%s the partitions %s", action, describePartitions(view, ids))
 }
 
 // SetShardCount sets the number of shards, or lets the cluster add shards as nodes join if auto is set. The controller

@@ -3,17 +3,19 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/ranges"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -155,13 +157,22 @@ func (a *Scaling) startMoves(ctx context.Context, view *fsm.View, ids []uint64, 
 		mv.StartedMs = time.Now().UnixMilli()
 		res, err := a.cfg.Commands.Propose(ctx, fsm.StartMoveCommand(*mv, rand.Uint64()))
 		mv.ID = res.GetMove()
-		err = a.auth.AuditChange(ctx, err, "move from shard %d to shard %d the partitions %v", mv.From, mv.To, partitionSets(view, mv.Partitions))
+		err = a.auth.AuditChange(ctx, err, "move from shard %d to shard %d the partitions %s", mv.From, mv.To, describePartitions(view, mv.Partitions))
 		if err != nil {
 			return nil, withStartedMoves(err, started)
 		}
 		started = append(started, a.describeMove(ctx, view, mv))
 	}
 	return &streamhousev1.MovePartitionsResponse{Moves: started}, nil
+}
+
+// describePartitions returns text such as "orders/0-3,7 refunds/1".
+func describePartitions(view *fsm.View, ids []uint64) string {
+	var words []string
+	for _, set := range partitionSets(view, ids) {
+		words = append(words, set.Topic+"/"+ranges.Format(set.Partitions, ","))
+	}
+	return strings.Join(words, " ")
 }
 
 // withStartedMoves adds to an error the moves that the failed request has opened nevertheless.
@@ -174,7 +185,7 @@ func withStartedMoves(err error, started []*streamhousev1.Move) error {
 		ids[i] = started[i].GetId()
 	}
 	e := *reason.Of(err)
-	e.Message += fmt.Sprintf("; the moves %v of other partitions have started", ids)
+	e.Message += "; " + events.List("the moves", ids) + " of other partitions have started"
 	return &e
 }
 

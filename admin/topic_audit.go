@@ -15,22 +15,27 @@ import (
 	"github.com/streamhouse/streamhouse/internal/events"
 )
 
+// describeConfigs returns a clause that continues the description of a topic or a queue, or "" if it sets no config.
+func describeConfigs(config map[string]string) string {
+	return events.Prefixed(", ", events.Configs("config", config))
+}
+
 // topicDeletion describes the deletion of a topic. view must be from before the deletion.
 func topicDeletion(view *fsm.View, t *fsm.Topic) auth.Destructive {
 	return auth.Destructive{
 		Resource: access.Topic(t.Name),
 		Previous: fmt.Sprintf("id %s, partitions %d, uploaded bytes %d", uuid.UUID(t.UUID), t.NumPartitions(), view.SegmentBytes(t)),
-		Detail:   fmt.Sprintf(", config %v", t.Config), // Whoever may describe the topic must see the event.
+		Detail:   describeConfigs(t.Config), // Whoever may describe the topic must see the event.
 	}
 }
 
 // auditAlteration audits a change of topic t. It is destructive if the topic then drops records that it would have
 // kept, or loses its protection.
 func (a *Topics) auditAlteration(ctx context.Context, err error, t *fsm.Topic, c *metav1.AlterTopic) error {
-	change := fmt.Sprintf("alter topic %s: partitions %d, set %v, unset %v", t.Name, c.GetPartitions(), c.GetSetConfig(), c.GetUnsetConfig())
-	if c.GetEnableCompaction() {
-		change += ", enable compaction"
-	}
+	change := "alter topic " + t.Name + events.Prefixed(": ",
+		events.If(c.GetPartitions() != 0, fmt.Sprintf("partitions from %d to %d", t.NumPartitions(), c.GetPartitions())),
+		events.Configs("set", c.GetSetConfig()), events.List("unset", c.GetUnsetConfig()),
+		events.If(c.GetEnableCompaction(), "enable compaction"))
 	var previous []string
 	next := t.WithConfigsOf(c)
 	for _, d := range fsm.DestructiveChanges(t, next) {

@@ -182,7 +182,7 @@ func (r *topicRequest) create(ctx context.Context, i int, t NewTopic, planned ma
 	}
 	command := fsm.NewCommand(&metav1.CreateTopic{Name: t.Name, Uuid: id[:], Partitions: uint32(t.Partitions), Config: config, TimeMs: r.nowMs()})
 	err = r.add(ctx, i, added, command, func(err error) error {
-		return r.a.auth.AuditChange(ctx, err, "create topic %s: partitions %d, config %v", t.Name, t.Partitions, config)
+		return r.a.auth.AuditChange(ctx, err, "create topic %s: partitions %d%s", t.Name, t.Partitions, describeConfigs(config))
 	})
 	if err != nil {
 		return nil, err
@@ -211,12 +211,17 @@ func (r *topicRequest) checkNewTopic(t NewTopic) (map[string]string, error) {
 	if t.Partitions < 1 || t.Partitions > fsm.MaxPartitions {
 		return nil, reason.Invalid("partitions", "got %d; must be between 1 and %d", t.Partitions, fsm.MaxPartitions)
 	}
-	return r.checkConfig("config", t.Config)
+	return r.checkConfig("config", t.Config, nil, nil)
 }
 
-// checkConfig validates configs and returns them in their stored form.
-func (r *topicRequest) checkConfig(field string, input map[string]string) (map[string]string, error) {
+// checkConfig validates the configs that a request sets, and returns them in their stored form. stored holds the topic's
+// configs, of which the request removes those in unset.
+func (r *topicRequest) checkConfig(field string, input, stored map[string]string, unset []string) (map[string]string, error) {
 	config, err := r.parseConfig(input)
+	if err == nil {
+		changed := (&fsm.Topic{Config: stored}).WithConfigsOf(&metav1.AlterTopic{SetConfig: config, UnsetConfig: unset})
+		err = fsm.CheckUsableConfig(stored, changed.Config)
+	}
 	if err != nil {
 		return nil, reason.Invalid(field, "%s", err)
 	}
@@ -275,7 +280,7 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 	if c.Partitions < 0 || c.Partitions > fsm.MaxPartitions {
 		return nil, reason.Invalid("partitions", "got %d; must be between 0 and %d", c.Partitions, fsm.MaxPartitions)
 	}
-	config, err := r.checkConfig("set_config", c.Set)
+	config, err := r.checkConfig("set_config", c.Set, t.Config, c.Unset)
 	if err != nil {
 		return nil, err
 	}

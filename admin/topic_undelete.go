@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -93,7 +94,7 @@ func (a *Topics) planRestore(ctx context.Context, view *fsm.View, r *streamhouse
 		plan.command.Name = name
 		plan.command.SetConfig, err = request.checkNewTopic(NewTopic{Name: name, Partitions: 1, Config: r.GetSetConfig()})
 	} else {
-		plan.command.SetConfig, err = request.checkConfig("config", r.GetSetConfig())
+		plan.command.SetConfig, err = request.checkConfig("config", r.GetSetConfig(), plan.trashed.Config, nil)
 	}
 	if err != nil {
 		return nil, err
@@ -197,7 +198,7 @@ func (a *Topics) auditRestore(ctx context.Context, plan *restorePlan, err error)
 	}
 	return a.auth.AuditDestructive(ctx, err, auth.Destructive{
 		Resource: access.Topic(name), Topics: []string{t.Name},
-		Previous: fmt.Sprintf("topic %s with id %s, deleted by %s", t.Name, uuid.UUID(t.UUID), t.Deletion.DeletedBy),
-		Detail:   fmt.Sprintf(", config %v", t.Config),
+		Previous: fmt.Sprintf("topic %s with id %s", t.Name, uuid.UUID(t.UUID)) + events.Prefixed(", deleted by ", t.Deletion.DeletedBy),
+		Detail:   describeConfigs(t.Config),
 	}, "undelete topic %s", name)
 }

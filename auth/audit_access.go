@@ -1,12 +1,14 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 // accessChange is one part of a change to users, ACLs or quotas. previous is set if the part is destructive.
@@ -92,5 +94,8 @@ func describeUser(s *access.State, name string) string {
 			quotas = append(quotas, fmt.Sprintf("%s=%.10g", q.Kind, q.PerSecond))
 		}
 	}
-	return fmt.Sprintf("admin=%t, disabled=%t, passwords %v, tokens %d, quotas %v", u.Admin, u.Disabled, mechanisms, len(u.Tokens), quotas)
+	return cmp.Or(events.Join(
+		events.If(u.Admin, "admin"), events.If(u.Disabled, "disabled"), events.List("passwords", mechanisms),
+		events.If(len(u.Tokens) > 0, fmt.Sprintf("tokens %d", len(u.Tokens))), events.List("quotas", quotas),
+	), "no passwords, tokens or quotas")
 }

@@ -244,7 +244,7 @@ func TestRemovalsOfUsersAndACLsHaveEventsWithoutSecrets(t *testing.T) {
 	}
 	require.Regexp(t, `User root made a change: remove ACL .*alice`, f.lastEvent().Message)
 	require.NoError(t, m.DeleteUser(f.root(), "alice"))
-	require.Regexp(t, `delete user alice. Previously: admin=false, disabled=false, passwords \[SCRAM.*, tokens 0, quotas .*=5000`,
+	require.Regexp(t, `delete user alice. Previously: passwords SCRAM[^,]*, quotas .*=5000`,
 		f.lastEvent().Message)
 	require.Equal(t, 3, f.lines())
 	require.Len(t, f.cfg.Events.Events(), 3)

@@ -54,7 +54,7 @@ const configTimestampDifference = "message.timestamp.difference.max.ms"
 //
 // Only the proposer validates against this table. Apply must not use it, because another version may have other rows.
 //
-// A value that a release has accepted must stay accepted. If a config gains an effect, restrict it with usable.
+// A value that a release has stored must stay valid. If a config gains an effect, restrict it with usable.
 var topicConfigs = []TopicConfig{
 	{
 		Key: ConfigRetentionMs, Type: LongConfig, Default: strconv.Itoa(defaultRetentionMs),
@@ -82,7 +82,7 @@ var topicConfigs = []TopicConfig{
 		values:      parseBoolean,
 	},
 
-	// The configs of compaction accept every value of their types, because a release did.
+	// A release has stored every value of their types for the configs of compaction.
 	{
 		Key: ConfigMinDirtyRatio, Type: DoubleConfig, Default: "0.5", Synonym: "log.cleaner.min.cleanable.ratio",
 		Description: "The share of uncompacted bytes above which a partition is compacted.",

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// These are the extremes that the releases have accepted through every API. Never remove one.
-func TestReleasedTopicConfigValuesStayAccepted(t *testing.T) {
+// These are the extremes that the releases have stored through every API. Never remove one.
+func TestReleasedTopicConfigValuesStayValid(t *testing.T) {
 	const largest = "9223372036854775807"
 	integers, text := []string{"-9223372036854775808", "0", "+7", largest}, []string{"", "a b", "é,,"}
 	booleans := []string{"1", "t", "T", "TRUE", "true", "True", "0", "f", "F", "FALSE", "false", "False"}

@@ -45,7 +45,8 @@ type TopicConfig struct {
 	values configParser
 	// kafkaValues is Kafka's syntax and range, if they are wider. Only Kafka clients may use them.
 	kafkaValues configParser
-	// usable limits the values that can take effect. Others are stored, but count as the default. It may be nil.
+	// usable limits the values that can take effect. CheckUsableConfig rejects others as new values. If they are stored
+	// already, or a mirror copies them, they count as the default. It may be nil.
 	usable configParser
 	// extension marks a config that Apache Kafka does not have.
 	extension bool
@@ -169,6 +170,26 @@ func NormalizeConfig(config map[string]string) map[string]string {
 
 // ValidateConfig checks topic configs before they are proposed. The error names the first invalid key in sorted order.
 func ValidateConfig(config map[string]string) error { return checkConfigs(configs, config) }
+
+// CheckUsableConfig returns an error if a change of a topic's configs introduces a value that cannot take effect. It
+// accepts the values that the topic had before, so that they do not block other changes.
+func CheckUsableConfig(before, after map[string]string) error {
+	changed := func(key string) bool { return after[key] != before[key] } // No config with a usable range can be empty.
+	for _, key := range slices.Sorted(maps.Keys(after)) {
+		if usable := ConfigOf(key).usable; usable != nil && changed(key) {
+			if _, expected := usable(after[key]); expected != "" {
+				return fmt.Errorf("%s: got %s; must be %s", key, quoteShort(after[key]), expected)
+			}
+		}
+	}
+	t := &Topic{Config: after}
+	least, _ := strconv.ParseInt(t.usableConfig(ConfigMinCompactionLag), 10, 64) // A usable value is an integer.
+	most, _ := strconv.ParseInt(t.usableConfig(ConfigMaxCompactionLag), 10, 64)
+	if least > most && (changed(ConfigMinCompactionLag) || changed(ConfigMaxCompactionLag)) {
+		return fmt.Errorf("%s is %d; must be at most %s, which is %d", ConfigMinCompactionLag, least, ConfigMaxCompactionLag, most)
+	}
+	return nil
+}
 
 // ValidateConfigKey checks that a config key is known. Call it before proposing a command with that key.
 func ValidateConfigKey(key string) error { return checkConfigKey(configs, key) }

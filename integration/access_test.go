@@ -216,7 +216,7 @@ func TestAuditAndSecrets(t *testing.T) {
 		lines = append(lines, strings.Join(strings.Fields(fmt.Sprintln(l.User, l.Host, l.Decision, l.Resource, l.ACL, l.Change)), " "))
 	}
 	require.Subset(t, lines, []string{
-		"test 127.0.0.1 create user app", "test 127.0.0.1 create topic logs: partitions 1, config map[]",
+		"test 127.0.0.1 create user app", "test 127.0.0.1 create topic logs: partitions 1",
 		"app 127.0.0.1 denied topic vault deny app from *: write on topic vault", "ANONYMOUS 127.0.0.1 denied any topic",
 	})
 	exposedText := n.Logs() + string(audit) + runOnAdminSocket(t, n, "cluster", "status", "-o", "json") + runOnAdminSocket(t, n, "token", "list", "-o", "json")

@@ -39,10 +39,21 @@ type deliberateChange struct {
 	subject, inputs string
 }
 
+const (
+	unusableConfigsRow   = "A config value that cannot take effect is rejected"
+	unusableTopicConfigs = `min\.cleanable\.dirty\.ratio=.*|(min\.compaction\.lag|delete\.retention)\.ms="-\d+"|` +
+		`(max\.compaction\.lag|segment)\.ms="(-\d+|0)"`
+	unusableGroupConfigs = `(errors\.deadletterqueue\.topic\.name|share\.(auto\.offset\.reset|delivery\.count\.limit|` +
+		`partition\.max\.record\.locks|(record\.lock\.duration|session\.timeout|heartbeat\.interval)\.ms))=.*`
+)
+
 var deliberateChanges = []deliberateChange{
 	{"A lower retention, or the start of compaction, needs a confirmation", "commands", `\d+ topic alter events --config retention\.ms=.*`},
 	{"Top-level Avro bytes and decimals are read as", "records", `bytes "\\u000(0|2a)", copy \d, encoding ""`},
 	{"New native queues have delays", "commands", `\d+ queue (create|alter|describe) work.*`},
+	{unusableConfigsRow, "topic configs", unusableTopicConfigs},
+	{unusableConfigsRow, "topic configs over gRPC", unusableTopicConfigs},
+	{unusableConfigsRow, "group configs", unusableGroupConfigs},
 }
 
 // Whatever the latest release accepts, this version accepts too, and it has the same meaning. One node of each version

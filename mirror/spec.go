@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"regexp"
 	"regexp/syntax"
@@ -15,6 +14,7 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/units"
 	"github.com/streamhouse/streamhouse/mirror/source"
@@ -118,18 +118,22 @@ func DescribeSpec(in *streamhousev1.MirrorSpec) string {
 	if err != nil {
 		return "a malformed spec"
 	}
-	return fmt.Sprintf("acls=%t cluster_acls=%t keep=%t secret=%q registry=%q source=%q topics=%q groups=%q exclude_topics=%q exclude_groups=%q "+
-		"allow_takeover=%q map_common_names=%t principals=%q", spec.GetAcls(), spec.GetClusterAcls(), spec.GetKeep(), spec.GetSecret(),
-		spec.GetRegistry(), spec.GetSource(), spec.GetTopics(), spec.GetGroups(), spec.GetExcludeTopics(), spec.GetExcludeGroups(),
-		spec.GetAllowTakeover(), spec.GetMapCommonNames(), spec.GetPrincipals())
+	return events.Join(
+		events.List("source", spec.GetSource()), events.List("topics", spec.GetTopics()), events.List("groups", spec.GetGroups()),
+		events.List("exclude_topics", spec.GetExcludeTopics()), events.List("exclude_groups", spec.GetExcludeGroups()),
+		events.List("allow_takeover", spec.GetAllowTakeover()), events.Configs("principals", spec.GetPrincipals()),
+		events.If(spec.GetSecret() != "", "secret "+events.Word(spec.GetSecret())),
+		events.If(spec.GetRegistry() != "", "registry "+events.Word(spec.GetRegistry())),
+		events.If(spec.GetAcls(), "acls=true"), events.If(spec.GetClusterAcls(), "cluster_acls=true"),
+		events.If(spec.GetKeep(), "keep=true"), events.If(spec.GetMapCommonNames(), "map_common_names=true"))
 }
 
 // DescribeAlteration is like DescribeSpec, for the fields that a request changes.
 func DescribeAlteration(r *streamhousev1.AlterMirrorRequest) string {
-	text := fmt.Sprintf("delete_topics=%t accept_removals=%t", r.GetDeleteTopics(), r.GetAcceptRemovals())
+	text := events.Join(events.If(r.GetDeleteTopics(), "delete_topics=true"), events.If(r.GetAcceptRemovals(), "accept_removals=true"))
 	spec, err := mergeSpec(&metav1.MirrorSpec{Source: []string{"unchanged:1"}}, r)
 	if err != nil {
-		return text + " and a malformed spec"
+		return events.Join(text, "a malformed spec")
 	}
 	data, _ := json.Marshal(spec) // a spec has only strings, numbers and booleans
 	var values map[string]json.RawMessage
@@ -138,5 +142,5 @@ func DescribeAlteration(r *streamhousev1.AlterMirrorRequest) string {
 	for _, field := range slices.Compact(slices.Sorted(slices.Values(r.GetFields()))) {
 		parts = append(parts, field+"="+cmp.Or(string(values[field]), "unset"))
 	}
-	return strings.Join(parts, " ")
+	return events.Join(parts...)
 }

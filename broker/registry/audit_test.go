@@ -25,7 +25,7 @@ func TestDeletionsHaveEventsWithoutSecurity(t *testing.T) {
 
 	all := log.Events()
 	require.Len(t, all, 2)
-	require.Contains(t, all[0].Message, `delete version 3 of subject "orders-value" with permanent=false. Previously: version 3 with ID 3.`)
+	require.Contains(t, all[0].Message, `delete version 3 of subject "orders-value". Previously: version 3 with ID 3.`)
 	require.Contains(t, all[1].Message, "Previously: version 1 with ID 1, version 2 with ID 2.")
 	require.Equal(t, []events.Resource{{Type: "subject", Name: "orders-value"}}, all[1].Resources)
 }

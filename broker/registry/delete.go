@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 // DeleteSubject deletes the versions of a subject and returns their numbers. A soft delete hides them, but their IDs
@@ -33,7 +34,7 @@ func (r *Registry) DeleteSubject(ctx context.Context, name Subject, permanent bo
 		deleted = selectVersions(state, subject, Filter{Deleted: permanent})
 		return deleteCommand(&metav1.DeleteSchemaVersions{Versions: numbers, Permanent: permanent, RemoveSettings: permanent}), checkWritable(state, subject)
 	})
-	return numbers, r.auth.AuditDestructive(ctx, err, deletion(subject, deleted), "delete subject %q with permanent=%t", subject, permanent)
+	return numbers, r.auth.AuditDestructive(ctx, err, deletion(subject, deleted), "delete subject %q%s", subject, events.If(permanent, " permanently"))
 }
 
 // DeleteVersion deletes one version, or the Latest, and returns its number.
@@ -58,7 +59,7 @@ func (r *Registry) DeleteVersion(ctx context.Context, name Subject, number int32
 		return deleteCommand(&metav1.DeleteSchemaVersions{Versions: []int32{number}, Permanent: permanent}), checkWritable(state, subject)
 	})
 	return number, r.auth.AuditDestructive(ctx, err, deletion(subject, deleted),
-		"delete version %d of subject %q with permanent=%t", number, subject, permanent)
+		"delete version %d of subject %q%s", number, subject, events.If(permanent, " permanently"))
 }
 
 // deletion describes the deletion of versions for the audit log.

@@ -30,15 +30,14 @@ const (
 	configBacklogRetain = "share.backlog.retain.enable"
 )
 
-// queueConfigs has the default of each config, and either its only other value or the range that can take effect. As in a
-// cluster, an integer is accepted if it has 32 bits and is at least floor.
+// queueConfigs has the default of each config, and either its only other value or its range.
 var queueConfigs = map[string]struct {
 	fallback, other string
-	floor, min, max int64
+	min, max        int64
 }{
 	configStart:         {fallback: "latest", other: "earliest"},
-	configLockMs:        {fallback: "30000", floor: 1000, min: 1000, max: 3_600_000},
-	configDeliveryLimit: {fallback: "5", floor: 1, min: 1, max: 1000},
+	configLockMs:        {fallback: "30000", min: 1000, max: 3_600_000},
+	configDeliveryLimit: {fallback: "5", min: 1, max: 1000},
 	configRenew:         {fallback: "true", other: "false"},
 	configBackoffMs:     {fallback: "0", max: math.MaxInt32},
 	configMaxBackoffMs:  {fallback: "900000", max: math.MaxInt32},
@@ -53,33 +52,20 @@ var queueConfigs = map[string]struct {
 	configLetterRetain:                      {fallback: "false", other: "true"},
 	configBacklogRetain:                     {fallback: "false", other: "true"},
 	"share.assignor":                        {fallback: "simple", other: "all"},
-	"share.partition.max.record.locks":      {fallback: "2000", floor: 100, min: 100, max: 100_000},
-	"share.partition.max.unsettled.records": {fallback: "250000", floor: 100, min: 100, max: 1_000_000},
-	"share.session.timeout.ms":              {fallback: "45000", floor: 1, min: 1000, max: 1_800_000},
-	"share.heartbeat.interval.ms":           {fallback: "5000", floor: 1, min: 100, max: 1_800_000},
+	"share.partition.max.record.locks":      {fallback: "2000", min: 100, max: 100_000},
+	"share.partition.max.unsettled.records": {fallback: "250000", min: 100, max: 1_000_000},
+	"share.session.timeout.ms":              {fallback: "45000", min: 1000, max: 1_800_000},
+	"share.heartbeat.interval.ms":           {fallback: "5000", min: 100, max: 1_800_000},
 }
 
 // queueConfig holds the configs that a queue sets.
 type queueConfig map[string]string
 
-// interpret returns the effective value of a config, and a note if the queue sets another one.
-func (c queueConfig) interpret(name string) (value, note string) {
-	d := queueConfigs[name]
-	stored, isSet := c[name]
-	switch n, _ := strconv.ParseInt(stored, 10, 64); {
-	case !isSet:
-		return d.fallback, ""
-	case d.max > 0 && (n < d.min || n > d.max):
-		value = strconv.FormatInt(min(max(n, d.min), d.max), 10)
-		return value, fmt.Sprintf("The value %q cannot take effect (must be from %d to %d), so %s applies.", stored, d.min, d.max, value)
-	default:
-		return stored, ""
-	}
-}
-
 func (c queueConfig) text(name string) string {
-	value, _ := c.interpret(name)
-	return value
+	if value, isSet := c[name]; isSet {
+		return value
+	}
+	return queueConfigs[name].fallback
 }
 
 func (c queueConfig) number(name string) int64 {
@@ -115,8 +101,10 @@ func (c queueConfig) validate() error {
 			return invalidField("config", "invalid %s %q: clienttest cannot start a queue by_duration", name, value)
 		case d.other != "" && !slices.Contains([]string{d.fallback, d.other}, value):
 			return invalidField("config", "invalid %s %q: must be %s or %s", name, value, d.fallback, d.other)
-		case d.max > 0 && (err != nil || n < d.floor):
-			return invalidField("config", "invalid %s %q: must be an integer from %d to %d", name, value, d.floor, math.MaxInt32)
+		case d.max > 0 && (err != nil || n < d.min || n > d.max):
+			return invalidField("config", "invalid %s %q: must be an integer from %d to %d", name, value, d.min, d.max)
+		case name == configMaxBackoffMs && n < c.number(configBackoffMs):
+			return invalidField("config", "invalid %s %q: must be at least %s", name, value, configBackoffMs)
 		}
 	}
 	return nil

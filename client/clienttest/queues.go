@@ -180,8 +180,7 @@ func (n *Node) DescribeQueue(_ context.Context, r *streamhousev1.DescribeQueueRe
 		res.Summary = n.c.summaryLocked(q)
 		for _, name := range slices.Sorted(maps.Keys(queueConfigs)) {
 			_, isSet := q.config[name]
-			value, note := q.config.interpret(name)
-			res.Configs = append(res.Configs, &streamhousev1.QueueConfig{Name: name, Value: value, IsSet: isSet, Note: note})
+			res.Configs = append(res.Configs, &streamhousev1.QueueConfig{Name: name, Value: q.config.text(name), IsSet: isSet})
 		}
 		letters := q.config.text(configLetterTopic)
 		for _, p := range q.partitions() {

@@ -143,7 +143,6 @@ errors.deadletterqueue.group.enable=true. To drop failed records instead, pass
 		if err != nil {
 			return err
 		}
-		a.warnOfUnusable(config)
 		a.warnOfCompaction(ctx, admin, *topics)
 		return a.printQueueChange(c.format, args[0], true, "created queue %s")
 	})
@@ -200,20 +199,10 @@ queue or the command line already sets that config.`,
 		if err != nil {
 			return err
 		}
-		a.warnOfUnusable(change.Set)
 		a.warnOfCompaction(ctx, admin, change.AddTopics)
 		return a.printQueueChange(c.format, args[0], true, "changed queue %s")
 	})
 	return c.withFlags(cmd)
-}
-
-// warnOfUnusable reports the values that were accepted, but cannot take effect whatever the queue's other configs are.
-func (a *app) warnOfUnusable(config map[string]string) {
-	for _, e := range groupconfig.Describe(config) {
-		if e.Note != "" && e.Usable != e.Value {
-			a.logf("warning: %s: %s", e.Name, e.Note)
-		}
-	}
 }
 
 // warnOfCompaction reports those of a queue's new topics in which a job can replace an earlier one.

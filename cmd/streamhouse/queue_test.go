@@ -90,20 +90,26 @@ func TestQueueCopiesRecordsToLettersUnlessToldOtherwise(t *testing.T) {
 	}
 }
 
-func TestQueueExplainsUnusableValues(t *testing.T) {
+func TestQueueRejectsUnusableValues(t *testing.T) {
 	s := newShell(t, "t")
-	for line, note := range map[string]string{
-		"create r --topic t --lock 2h":  "so 3600000 applies",
-		"alter q --max-deliveries 5000": "so 1000 applies",
+	s.ok("", "queue", "create", "q", "--topic", "t")
+	for line, want := range map[string]string{
+		"create r --topic t --lock 2h":  "to 3600000",
+		"alter q --max-deliveries 5000": "to 1000",
 	} {
-		s.ok("", "queue", "create", "q", "--topic", "t", "--if-missing")
-		args := strings.Fields("queue " + line)
-		r := s.run("", args...)
-		require.Equal(t, exitOK, r.code, r.stderr)
-		require.Contains(t, r.stderr, note)
-		require.Contains(t, s.ok("", "queue", "describe", args[2]), note)
-		require.Contains(t, s.ok("", "queue", "describe", args[2], "-o", "json"), note)
+		r := s.run("", strings.Fields("queue "+line)...)
+		require.NotEqual(t, exitOK, r.code, r.stderr)
+		require.Contains(t, r.stderr, want)
 	}
+}
+
+func TestQueueExplainsAStoredUnusableValue(t *testing.T) {
+	const note = "so 1000 applies"
+	q := client.Queue{Configs: []client.QueueConfig{{Name: "share.delivery.count.limit", Value: "1000", IsSet: true, Note: note}}}
+	var out strings.Builder
+	require.NoError(t, (&app{stdout: output.Pipe{W: &out}, stderr: &out}).writeQueue(q))
+	require.Contains(t, out.String(), note)
+	require.Equal(t, map[string]string{"share.delivery.count.limit": note}, newQueueJSON(q).ConfigNotes)
 }
 
 func TestQueueRejectsAnUnusableStart(t *testing.T) {

@@ -49,18 +49,27 @@ func Describe(set map[string]string) []Entry {
 
 // explain returns Entry.Usable and Entry.Note for a config that a group sets.
 func explain(set map[string]string, name string) (usable, note string) {
-	d := definitions[name]
-	usable, why := d.interpret(set[name])
-	applies := usable
-	switch share, given := ShareOf(set), values(set).duration(name); {
-	case name == ShareHeartbeatIntervalMs && share.Heartbeat != given:
-		applies, why = strconv.FormatInt(share.Heartbeat.Milliseconds(), 10), errors.New("must be at most half of "+ShareSessionTimeoutMs)
-	case name == BackoffMaxMs && share.BackoffMax != given:
-		applies, why = strconv.FormatInt(share.BackoffMax.Milliseconds(), 10), errors.New("must be at least "+BackoffMs)
+	switch usable, applies, why := effectOf(set, name); {
 	case why == nil:
 		return usable, ""
 	case name == DeadLetterTopic:
 		return usable, fmt.Sprintf("The value %.64q cannot take effect (%s), so dead records wait until it is changed.", usable, why)
+	default:
+		return usable, fsm.SubstitutionNote(set[name], applies, why.Error())
 	}
-	return usable, fsm.SubstitutionNote(set[name], applies, why.Error())
+}
+
+// effectOf returns Entry.Usable for a config that a group sets, and the value that applies given the other configs. If that
+// is not the group's value, why gives the reason.
+func effectOf(set map[string]string, name string) (usable, applies string, why error) {
+	d := definitions[name]
+	usable, why = d.interpret(set[name])
+	switch share, given := ShareOf(set), values(set).duration(name); {
+	case name == ShareHeartbeatIntervalMs && share.Heartbeat != given:
+		return usable, strconv.FormatInt(share.Heartbeat.Milliseconds(), 10), errors.New("must be at most half of " + ShareSessionTimeoutMs)
+	case name == BackoffMaxMs && share.BackoffMax != given:
+		return usable, strconv.FormatInt(share.BackoffMax.Milliseconds(), 10), errors.New("must be at least " + BackoffMs)
+	default:
+		return usable, usable, why
+	}
 }

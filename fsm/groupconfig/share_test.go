@@ -40,8 +40,8 @@ func TestInvalidValuesAreRejectedAndCountAsTheDefault(t *testing.T) {
 	}
 }
 
-// These are the extremes that the releases have accepted for each config. Never remove one.
-func TestReleasedValuesStayAccepted(t *testing.T) {
+// These are the extremes that the releases have stored for each config. Never remove one.
+func TestReleasedValuesStayValid(t *testing.T) {
 	const largest = "2147483647"
 	text := []string{"", "a b", "__x", "é", strings.Repeat("x", 300)}
 	released := map[string][]string{
@@ -69,7 +69,8 @@ func TestReleasedValuesStayAccepted(t *testing.T) {
 		for _, value := range values {
 			change, err := ParseChange(fsm.GroupConfigChange{Set: map[string]string{name: value}})
 			require.NoError(t, err)
-			require.NoError(t, Check(nil, change.Set, nil))
+			require.NoError(t, Check(change.Set, change.Set, nil))
+			require.Equal(t, entryOf(change.Set, name).Note == "", Check(nil, change.Set, nil) == nil, "%s=%s", name, value)
 			require.Equal(t, value, entryOf(change.Set, name).Value, name)
 		}
 	}
@@ -96,6 +97,8 @@ func TestUnusableValuesAreReplacedAndExplained(t *testing.T) {
 			require.Equal(t, usable, e.Usable)
 			require.Regexp(t, fmt.Sprintf(`^The value %q cannot take effect \(.+\), so %s applies`, stored, usable), e.Note)
 			require.Empty(t, entryOf(equivalent, name).Note)
+			require.ErrorContains(t, Check(equivalent, config, nil), name)
+			require.NoError(t, Check(config, equivalent, nil))
 		}
 	}
 }
@@ -113,6 +116,12 @@ func TestConfigsThatLimitEachOtherAreExplained(t *testing.T) {
 	require.Equal(t, 3*time.Second, ShareOf(config).Heartbeat)
 	require.Contains(t, entryOf(config, ShareHeartbeatIntervalMs).Note, "half of share.session.timeout.ms), so 3000 applies")
 	require.Contains(t, entryOf(config, BackoffMaxMs).Note, "at least share.retry.backoff.ms), so 50 applies")
+}
+
+func TestChangeMustNotMakeAnotherConfigUnusable(t *testing.T) {
+	before := map[string]string{BackoffMaxMs: "20"}
+	require.ErrorContains(t, Check(before, map[string]string{BackoffMaxMs: "20", BackoffMs: "21"}, nil), "must be at least "+BackoffMs)
+	require.NoError(t, Check(before, map[string]string{BackoffMaxMs: "20", BackoffMs: "20"}, nil))
 }
 
 func TestQueueMustNotConsumeItsDeadLetters(t *testing.T) {

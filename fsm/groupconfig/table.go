@@ -3,6 +3,7 @@ package groupconfig
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -54,8 +55,8 @@ const (
 
 // definition describes a group config.
 //
-// A value that a release has accepted must stay accepted, and one release stored the configs of share groups without using
-// them. A further restriction therefore belongs in lowest, highest or usable.
+// A value that a release has stored must stay valid, and one release stored the configs of share groups without using
+// them. A further restriction therefore belongs in lowest, highest or usable, which Check enforces for new values.
 type definition struct {
 	kind         Type
 	defaultValue string
@@ -63,7 +64,7 @@ type definition struct {
 	min, max int64
 	// lowest and highest limit the integers that can take effect, if highest is set. Others count as the nearest of them.
 	lowest, highest int64
-	// check rejects an invalid string. If usable rejects a string, it is accepted but counts as the result of instead.
+	// check rejects an invalid string. If usable rejects a stored string, it counts as the result of instead.
 	// All may be nil.
 	check, usable func(string) error
 	instead       func(string) string
@@ -206,11 +207,25 @@ func ParseChange(change fsm.GroupConfigChange) (fsm.GroupConfigChange, error) {
 	return change, nil
 }
 
-// Check returns an error if the configs of a group contradict each other, or the topics that it consumes as a queue.
-// Concurrent changes in an earlier release can have stored contradictory timeouts, so only changed ones are checked.
+// Check returns an error if a change leaves a group with a value that cannot take effect, or with configs that contradict
+// each other or the topics that it consumes as a queue. An earlier release or a mirror can have stored such values, and
+// they do not block a change of other configs.
 func Check(before, config map[string]string, topics []*fsm.Topic) error {
 	v := values(config)
-	changed := func(name string) bool { return config[name] != before[name] }
+	changed := func(name string) bool {
+		old, wasSet := before[name]
+		value, isSet := config[name]
+		return value != old || isSet != wasSet
+	}
+	for _, name := range slices.Sorted(maps.Keys(config)) {
+		if _, known := definitions[name]; !known {
+			continue
+		}
+		_, _, why := effectOf(config, name)
+		if _, _, whyBefore := effectOf(before, name); why != nil && (changed(name) || whyBefore == nil) {
+			return reason.Invalid("config", "invalid %s %.64q: %s", name, config[name], why)
+		}
+	}
 	heartbeat, session := v.integer(ConsumerHeartbeatIntervalMs), v.integer(ConsumerSessionTimeoutMs)
 	if heartbeat >= session && (changed(ConsumerHeartbeatIntervalMs) || changed(ConsumerSessionTimeoutMs)) {
 		return reason.Invalid("config", "invalid %s %d: must be less than %s, which is %d",

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -54,8 +55,8 @@ func TestGroupConfigsApplyToExistingMembers(t *testing.T) {
 	})
 }
 
-// Apache Kafka rejects these values with INVALID_CONFIG. A release of StreamHouse has accepted them, so they stay accepted.
-func TestUnusableShareConfigsAreStored(t *testing.T) {
+// Apache Kafka also rejects these values with INVALID_CONFIG.
+func TestUnusableShareConfigsAreRejected(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true})
 	addr := c.ListenKafka()[0]
@@ -70,9 +71,10 @@ func TestUnusableShareConfigsAreStored(t *testing.T) {
 		"errors.deadletterqueue.topic.name": {"__letters"},
 	} {
 		for _, value := range values {
-			require.Zero(t, alterResource(kmsg.ConfigResourceTypeGroupConfig, "NAME", configOp{Name: key, Value: &value})(t, p), "%s=%s", key, value)
+			code := alterResource(kmsg.ConfigResourceTypeGroupConfig, "NAME", configOp{Name: key, Value: &value})(t, p)
+			require.EqualValues(t, kerr.InvalidConfig.Code, code, "%s=%s", key, value)
 			res := describeResource(kmsg.ConfigResourceTypeGroupConfig, "NAME", key)(t, p).(*kmsg.DescribeConfigsResponse)
-			require.Equal(t, value, *res.Resources[0].Configs[0].Value)
+			require.NotEqual(t, &value, res.Resources[0].Configs[0].Value)
 		}
 	}
 }

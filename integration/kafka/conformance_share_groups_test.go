@@ -27,15 +27,15 @@ func shareGroupExchanges() []exchange {
 	}, shareConfigExchanges()...)
 }
 
-// shareConfigExchanges omits the values that only Kafka rejects. TestUnusableShareConfigsAreStored has those.
+// shareConfigExchanges omits the values that are outside only Kafka's ranges.
 func shareConfigExchanges() (all []exchange) {
 	const group = kmsg.ConfigResourceTypeGroupConfig
 	var keys []string
 	var valid []configOp
 	for _, values := range [][]string{ // a key, a valid value, and invalid ones
-		{"share.auto.offset.reset", "by_duration:P1DT2H"},
+		{"share.auto.offset.reset", "by_duration:P1DT2H", "earlist", "EARLIEST"},
 		{"share.isolation.level", "read_committed", "READ_COMMITTED"},
-		{"share.record.lock.duration.ms", "20000", "999", "2147483648"},
+		{"share.record.lock.duration.ms", "20000", "999", "3600001", "2147483648"},
 		{"share.delivery.count.limit", "3", "0", "many"},
 		{"share.partition.max.record.locks", "100", "99"},
 		{"share.renew.acknowledge.enable", "FALSE", "no"},

@@ -119,7 +119,7 @@ func TestGapStopsATopicUntilItIsSkipped(t *testing.T) {
 	c.awaitCopied("old", src, topic)
 	require.Equal(t, slices.Concat(copied, src.formatted(topic)), c.formatted(topic))
 	require.Contains(t, c.run("cluster", "events"), "Mirror old stopped copying 1 topic with the fault gap.")
-	require.Regexp(t, `skip=true.* Previously: overtaken had the state gap and the end offsets \[10\]`, c.run("cluster", "events"))
+	require.Regexp(t, `skip=true.* Previously: overtaken had the state gap and the end offsets 10\b`, c.run("cluster", "events"))
 }
 
 func TestCompactedTopicThatLagsBecomesStale(t *testing.T) {

@@ -158,6 +158,7 @@ func TestEveryFailureHasARemedy(t *testing.T) {
 	require.Equal(t, remedyKey, remedyOf(Failure{Reason: "CORRUPT_BATCH", Field: "records.key"}))
 	require.Equal(t, remedyInvalid, remedyOf(Failure{Reason: "INVALID_FIELD", Field: "max_bytes"}))
 	require.Equal(t, remedyOutage, remedyOf(Failure{Reason: "CANCELED"}))
+	require.Regexp(t, "^A restart .* needs no change", remedyOf(Failure{Reason: "UNRELEASED_INSTANCE_ID"}))
 	require.Equal(t, remedyUnknown, remedyOf(Failure{Reason: "OF_A_LATER_RELEASE"}))
 }
 

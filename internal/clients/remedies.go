@@ -18,7 +18,8 @@ const (
 	remedyProducer = "The cluster no longer has the state of this producer. Create a new producer, unless the client does so itself."
 	remedyMember   = "The group has removed the member or has rebalanced, and the client must rejoin. " +
 		"If this repeats, check whether the consumer stalls for longer than its session timeout or max.poll.interval.ms."
-	remedyInstance    = "Two consumers use the same group.instance.id. Give each its own."
+	remedyInstance = "A restart of a static member causes this until its earlier session has ended, and needs no change. " +
+		"If it persists beyond the session timeout, two consumers run with the same group.instance.id, and each needs its own."
 	remedyTransaction = "The request does not fit the state of the transaction. Abort the transaction, and initialize the transactional id again."
 	remedyGroupFull   = "The group has reached its limit of members. Run fewer consumers, or split the group."
 	remedyGroupInUse  = "The group has members, so only they can change its offsets. Stop its consumers first."

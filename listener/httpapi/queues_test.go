@@ -62,8 +62,11 @@ func TestQueuesAreListedAndAltered(t *testing.T) {
 		}}}, list)
 	}
 
+	unusable := map[string]string{groupconfig.MaxLocks: "200000"}
+	f.do(http.MethodPatch, "/queues/q", f.marshal(QueueChange{Set: unusable})).requireError(http.StatusBadRequest, "INVALID_FIELD")
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterGroupConfig{Group: "q", SetConfig: unusable}))
 	call[noContent](f, http.MethodPatch, "/queues/q", f.marshal(QueueChange{
-		Set: map[string]string{groupconfig.DeliveryLimit: "9", groupconfig.MaxLocks: "200000"}, Unset: []string{groupconfig.DeadLetterTopic},
+		Set: map[string]string{groupconfig.DeliveryLimit: "9"}, Unset: []string{groupconfig.DeadLetterTopic},
 		AddTopics: []string{"letters"}, RemoveTopics: []string{"t"},
 	}))
 	q := f.queue()

@@ -62,7 +62,7 @@ func TestLowerRetentionNeedsConfirm(t *testing.T) {
 func TestTopicConfigs(t *testing.T) {
 	f := newFixture(t)
 	f.Meta.FinishUpgrade(t)
-	f.Meta.CreateTopic(t, "t", 1, map[string]string{"segment.bytes": "5"})
+	f.Meta.CreateTopic(t, "t", 1, map[string]string{"segment.bytes": "5", "segment.ms": "0"})
 	changed := call[TopicConfigs](f, http.MethodPatch, "/topics/t/configs",
 		`{"set":{"retention.ms":"1d","retention.bytes":9007199254740993,"min.cleanable.dirty.ratio":0.25,"segment.ms":0},"unset":["segment.bytes"]}`)
 	require.Equal(t, changed, call[TopicConfigs](f, http.MethodGet, "/topics/t/configs", ""))

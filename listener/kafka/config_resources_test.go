@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -103,7 +104,9 @@ func TestUnusableGroupConfigIsReportedAsStored(t *testing.T) {
 	const group = kmsg.ConfigResourceTypeGroupConfig
 	f := newFixture(t)
 	f.Meta.FinishUpgrade(t)
-	require.Zero(t, f.setResourceConfig(t, group, "g", groupconfig.LockDurationMs, "7200000"))
+	require.Equal(t, codeInvalidConfig, f.setResourceConfig(t, group, "g", groupconfig.LockDurationMs, "7200000"))
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterGroupConfig{Group: "g", SetConfig: map[string]string{groupconfig.LockDurationMs: "7200000"}}))
+	require.Zero(t, f.setResourceConfig(t, group, "g", groupconfig.DeliveryLimit, "9"))
 	r := &kmsg.DescribeConfigsRequest{Version: 4, IncludeDocumentation: true, Resources: []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: group, ResourceName: "g", ConfigNames: []string{groupconfig.LockDurationMs}},
 	}}

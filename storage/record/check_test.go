@@ -135,6 +135,7 @@ func TestCheckRequiresKeys(t *testing.T) {
 	var keyless *MissingKeyError
 	require.ErrorAs(t, err, &keyless)
 	require.Equal(t, []int32{0, 2}, keyless.Records, "an empty key counts as a key")
+	require.NotContains(t, err.Error(), "corrupt")
 	require.ErrorIs(t, err, ErrCorrupt)
 }
 

@@ -50,7 +50,7 @@ type MissingKeyError struct {
 
 // Error implements error.
 func (e *MissingKeyError) Error() string {
-	return fmt.Sprintf("%s: %d records have no key, but a compacted topic requires one; the first is record %d", ErrCorrupt, len(e.Records), e.Records[0])
+	return fmt.Sprintf("record %d has no key, but a compacted topic requires one (records without a key in the batch: %d)", e.Records[0], len(e.Records))
 }
 
 // Unwrap returns ErrCorrupt.
