@@ -17,13 +17,38 @@ const (
 	maxEventLimit     = 1000
 )
 
-// ListClusterEvents collects the events of all nodes and returns the newest ones. A limit of 0 means 100. The result
+// EventHistory is the result of FindEvents.
+type EventHistory struct {
+	// Events is the result of events.Newest.
+	Events []events.Event
+	// Total counts the events that match, including those beyond the limit.
+	Total int
+	// MissingNodes did not respond.
+	MissingNodes []string
+}
+
+// ListClusterEvents returns the newest events of FindEvents.
+func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListClusterEventsRequest) (*streamhousev1.ListClusterEventsResponse, error) {
+	history, err := a.FindEvents(ctx, events.Filter{}, int(r.GetLimit()))
+	if err != nil {
+		return nil, err
+	}
+	out := &streamhousev1.ListClusterEventsResponse{MissingNodes: history.MissingNodes}
+	for _, e := range history.Events {
+		out.Events = append(out.Events, &streamhousev1.ClusterEvent{
+			TimeMs: e.Time.UnixMilli(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
+			NodeId: e.Node, Shards: e.Shards, Group: e.Group,
+		})
+	}
+	return out, nil
+}
+
+// FindEvents collects the events of all nodes and returns the newest ones that match. A limit of 0 means 100. The result
 // omits the events about resources that the caller may not describe. It does not need a metadata leader.
 //
 // Kafka clients may use group names that are not valid UTF-8. Neither protobuf nor JSON can carry them, so "?" replaces
 // the invalid bytes.
-func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListClusterEventsRequest) (*streamhousev1.ListClusterEventsResponse, error) {
-	limit := int(r.GetLimit())
+func (a *Cluster) FindEvents(ctx context.Context, filter events.Filter, limit int) (*EventHistory, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
@@ -39,7 +64,7 @@ func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListCl
 			responded[i] = err == nil
 		}
 	})
-	out := new(streamhousev1.ListClusterEventsResponse)
+	out := new(EventHistory)
 	byNode := map[string][]events.Event{a.cfg.NodeID: a.cfg.Events.Events()}
 	for i, n := range nodes {
 		if responded[i] {
@@ -50,14 +75,12 @@ func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListCl
 	}
 	scope := a.auth.Scope(ctx)
 	visible := slices.DeleteFunc(events.Timeline(byNode), func(e events.Event) bool {
-		return e.TransactionalID != "" && !mayDescribeTransaction(scope, e.TransactionalID) ||
+		return !filter.Match(&e) || e.TransactionalID != "" && !mayDescribeTransaction(scope, e.TransactionalID) ||
 			e.Group != "" && a.locator.IsHidden(ctx, access.Group(e.Group)) || !a.auth.MayDescribe(ctx, e.Resources)
 	})
-	for _, e := range events.Newest(visible, cmp.Or(limit, defaultEventLimit)) {
-		out.Events = append(out.Events, &streamhousev1.ClusterEvent{
-			TimeMs: e.Time.UnixMilli(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
-			NodeId: e.Node, Shards: e.Shards, Group: strings.ToValidUTF8(e.Group, "?"),
-		})
+	out.Events, out.Total = events.Newest(visible, cmp.Or(limit, defaultEventLimit)), len(visible)
+	for i := range out.Events {
+		out.Events[i].Group = strings.ToValidUTF8(out.Events[i].Group, "?")
 	}
 	return out, nil
 }

@@ -162,7 +162,7 @@ func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus
 			NodeId: n.ID, Zone: n.Zone, State: nodeStates[n.State], Alive: alive, MetadataRole: role,
 			GrpcAddr: n.Listeners[fsm.ListenerGRPC], HttpAddr: n.Listeners[fsm.ListenerHTTP], RaftAddr: n.RaftAddr, Listeners: n.Listeners,
 			Replicas: replicas[n.ID], Leaders: leaders[n.ID], FeatureLevel: n.FeatureLevel, Report: reports[i].Proto(),
-			Fitness: describeFitness(announced), Cordoned: n.Cordoned,
+			Fitness: describeFitness(announced), Cordoned: n.Cordoned, MembershipId: n.MembershipID(),
 			MetadataLagging: alive && role == client.RoleVoter && (meta.lags(n.MetadataReplicaID, announced.Faults) ||
 				slices.Contains(membership.Missing, n.ID)),
 		})

@@ -14,8 +14,8 @@ type TopicConfig struct {
 	// Value equals Default unless Explicit is set.
 	Value, Default string
 	Explicit       bool
-	// Note is the result of TopicConfigNote.
-	Note string
+	// Note is the result of TopicConfigNote. If there is one, Applied is the value that applies instead of Value.
+	Note, Applied string
 }
 
 // TopicConfigs returns all configs of a topic, sorted by name. It returns nil if the caller may not describe them,
@@ -26,6 +26,9 @@ func (a *Topics) TopicConfigs(ctx context.Context, t *fsm.Topic) (configs []Topi
 	}
 	for _, key := range t.ConfigKeys() {
 		c := TopicConfig{Name: key, Default: a.DefaultTopicConfig(key), Note: a.TopicConfigNote(t, key)}
+		if c.Note != "" {
+			c.Applied = c.Default
+		}
 		if implied, ok := t.ImpliedConfig(key); ok {
 			c.Default = implied
 		}

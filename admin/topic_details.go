@@ -25,6 +25,8 @@ type TopicSummary struct {
 	RetainedBytes *int64
 	// Rate is nil if it is unknown.
 	Rate *charts.TopicRate
+	// Protected is true if deletion protection is in effect.
+	Protected bool
 }
 
 // TopicDetails adds to a TopicSummary the figures that require a visit to every partition.
@@ -35,8 +37,6 @@ type TopicDetails struct {
 	// Usage is nil if a shard did not report its part.
 	Usage *TopicUsage
 	Gaps  Gaps
-	// Protected is true if deletion protection is in effect.
-	Protected bool
 	// UndeleteWindow is 0 if a deletion through this node would be permanent.
 	UndeleteWindow time.Duration
 }
@@ -50,6 +50,7 @@ type TopicUsage struct {
 
 func (a *Topics) summarizeTopic(t *fsm.Topic, bucketBytes int64, rates *charts.TopicRates) TopicSummary {
 	s := TopicSummary{Topic: t, BucketBytes: bucketBytes, MonthlyCost: float64(bucketBytes) / bytesPerGB * a.cfg.BucketPrice}
+	s.Protected = a.meta.View().Protected(t)
 	if rate, ok := rates.Of(t.Name); ok {
 		s.Rate = &rate
 	}
@@ -66,7 +67,7 @@ func (a *Topics) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
 		usage, rates = a.queryUsageAndRates(ctx, a.locator.UsageQueriesFor(t.PartitionIDs))
 	}
 	view, reported := a.meta.View(), usage.ByPartition()
-	d := &TopicDetails{BucketPrice: a.cfg.BucketPrice, Gaps: a.gaps(view, usage, rates.MissingNodes), Protected: view.Protected(t)}
+	d := &TopicDetails{BucketPrice: a.cfg.BucketPrice, Gaps: a.gaps(view, usage, rates.MissingNodes)}
 	if !t.Mirrored() {
 		d.UndeleteWindow = a.undeleteWindow(view)
 	}

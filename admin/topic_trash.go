@@ -37,6 +37,9 @@ func (a *Topics) undeleteWindow(view *fsm.View) time.Duration {
 	return a.cfg.UndeleteWindow
 }
 
+// UndeleteWindow returns how long a deletion through this node can be undone, or 0 if it is permanent.
+func (a *Topics) UndeleteWindow() time.Duration { return a.undeleteWindow(a.meta.View()) }
+
 // ListDeletedTopics returns the topics in the trash.
 func (a *Topics) ListDeletedTopics(
 	ctx context.Context, r *streamhousev1.ListDeletedTopicsRequest,

@@ -98,6 +98,9 @@ func (a *Topics) findTrimmedTopic(ctx context.Context, r *streamhousev1.TrimTopi
 // planTrims resolves the name only once, so that all partitions belong to the same incarnation of the topic.
 func (a *Topics) planTrims(ctx context.Context, r *streamhousev1.TrimTopicRequest) ([]trim, error) {
 	t, err := a.findTrimmedTopic(ctx, r)
+	if err == nil {
+		err = locate.CheckTopic(ctx, t)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -23,9 +23,13 @@ func (b *Broker) sendUndo(ctx context.Context, call routing.Call, name string, i
 	if call.Shard, err = b.locator.GroupShard(ctx, name); err != nil {
 		return plan, err
 	}
+	groupRevision, err := b.GuardGroup(ctx, name)
+	if err != nil {
+		return plan, err
+	}
 	call.Locate = routing.GroupShard(name)
 	err = b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
-		plan, err = t.UndoGroup(ctx, name, id, revision)
+		plan, err = t.UndoGroup(ctx, name, id, revision, groupRevision)
 		return err
 	})
 	return plan, err

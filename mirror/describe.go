@@ -63,7 +63,7 @@ func (o *observations) knownStrays(t *fsm.Topic) int64 {
 
 func (o *observations) summarize(view *fsm.View, m *fsm.Mirror) *streamhousev1.Mirror {
 	out := &streamhousev1.Mirror{
-		Name: m.Name, Spec: publicSpec(m.Spec), SourceClusterId: m.SourceClusterID, CreatedMs: m.CreatedMs,
+		Name: m.Name, Id: m.ID, Spec: publicSpec(m.Spec), SourceClusterId: m.SourceClusterID, CreatedMs: m.CreatedMs,
 		State: stateMirroring, SourceSeenMs: o.seenMs, Error: errorText(o.sourceErr),
 	}
 	var total progress

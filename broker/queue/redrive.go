@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/deadletter"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/precondition"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 )
@@ -98,6 +99,9 @@ func (s *Service) Redrive(ctx context.Context, req *streamhousev1.RedriveQueueRe
 		return nil, err
 	}
 	if r.view, err = s.subscribeHelper(ctx, r.helper, topics...); err != nil {
+		return nil, err
+	}
+	if err := r.view.CheckPreconditions(precondition.All(ctx)); err != nil {
 		return nil, err
 	}
 	err = r.run(ctx)

@@ -62,8 +62,9 @@ func (r *Registry) tryChange(ctx context.Context, subject Subject, plan planner)
 	if c == nil || err != nil {
 		return nil, err
 	}
-	if p := precondition.For(ctx, precondition.Subject, subject.String()); p.ID != "" { // CheckedRevision makes this atomic.
-		if err := p.Check(state.SubjectRevision(subject)); err != nil {
+	// The request may have named an alias of the subject. CheckedRevision makes the comparison atomic.
+	for _, p := range precondition.All(ctx) {
+		if err := p.Check(state.SubjectRevision(subject)); err != nil && p.Kind == precondition.Subject {
 			return nil, err
 		}
 	}

@@ -185,6 +185,9 @@ func (i SubjectInfo) Latest() Version {
 	return versionOf(i.state, v)
 }
 
+// Revision differs after a version has been added or deleted.
+func (i SubjectInfo) Revision() string { return i.state.SubjectRevision(i.Subject) }
+
 // Versions returns the versions in ascending order.
 func (i SubjectInfo) Versions(f Filter) []Version { return selectVersions(i.state, i.Subject, f) }
 

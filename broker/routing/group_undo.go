@@ -7,9 +7,10 @@ import (
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
-// UndoGroup executes the undo with the given revision, or only plans an undo if revision is 0.
-func (t Target) UndoGroup(ctx context.Context, name string, changeID uint32, revision int64) (group.UndoPlan, error) {
-	req := &nodev1.UndoGroupRequest{Shard: t.Shard, Group: name, ChangeId: changeID, Revision: revision}
+// UndoGroup executes the undo with the given revision, or only plans an undo if revision is 0. groupRevision is
+// group.Command.Revision.
+func (t Target) UndoGroup(ctx context.Context, name string, changeID uint32, revision int64, groupRevision string) (group.UndoPlan, error) {
+	req := &nodev1.UndoGroupRequest{Shard: t.Shard, Group: name, ChangeId: changeID, Revision: revision, GroupRevision: groupRevision}
 	res, err := send(ctx, t, req, nodev1.NodeServiceClient.UndoGroup, (*service).UndoGroup)
 	return group.UndoPlanFromProto(res.GetPlan()), err
 }
@@ -24,7 +25,7 @@ func (s *service) UndoGroup(ctx context.Context, req *nodev1.UndoGroupRequest) (
 	if req.GetRevision() == 0 {
 		plan, err = local.GroupCoordinator().PlanUndo(req.GetGroup(), req.GetChangeId())
 	} else {
-		plan, err = local.GroupCoordinator().Undo(ctx, req.GetGroup(), req.GetChangeId(), req.GetRevision())
+		plan, err = local.GroupCoordinator().Undo(ctx, req.GetGroup(), req.GetChangeId(), req.GetRevision(), req.GetGroupRevision())
 	}
 	return &nodev1.UndoGroupResponse{Plan: plan.Proto()}, err
 }

@@ -54,30 +54,6 @@ func Timeline(logs map[string][]Event) []Event {
 	return out
 }
 
-// Newest returns at most limit events from the start of a timeline. Some applications trim constantly, so trims
-// displace older events only up to a quarter of the limit.
-func Newest(timeline []Event, limit int) []Event {
-	others := 0
-	for i := range timeline {
-		if timeline[i].Kind != KindTrim {
-			others++
-		}
-	}
-	trims := max(limit-others, (limit+3)/4)
-	var out []Event
-	for _, e := range timeline {
-		if e.Kind == KindTrim {
-			if trims--; trims < 0 {
-				continue
-			}
-		}
-		if out = append(out, e); len(out) == limit {
-			break
-		}
-	}
-	return out
-}
-
 // fact is one occurrence of something, with all records of it, oldest first.
 type fact []sighting
 

@@ -62,6 +62,7 @@ type Node struct {
 	BusiestTopic     string            `json:"busiest_topic,omitzero" doc:"The topic with the most traffic on a busy node, if the caller may describe it."`
 	HeaviestClient   string            `json:"heaviest_client,omitzero" doc:"The name of the client with the most traffic on a busy node."`
 	HeaviestUser     string            `json:"heaviest_client_user,omitzero" doc:"The user of that client."`
+	MembershipID     string            `json:"membership_id" doc:"A value for if_id. It tells the node from one that had its id and has been removed."`
 }
 
 // Fitness is a node's assessment of whether it should lead Raft groups.
@@ -182,7 +183,7 @@ func (s *Server) newNodes(ctx context.Context, h *admin.ClusterHealth) []Node {
 	for i, n := range h.Nodes {
 		nodes[i] = Node{
 			ID: n.NodeId, Zone: n.Zone, State: string(admin.NodeStateNames[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(h.DownSince[n.NodeId]),
-			MetadataRole: n.MetadataRole, Listeners: n.Listeners, Replicas: n.Replicas, Leaders: n.Leaders,
+			MetadataRole: n.MetadataRole, Listeners: n.Listeners, Replicas: n.Replicas, Leaders: n.Leaders, MembershipID: n.MembershipId,
 			StopImpact: StopImpact(h.Report.StopImpacts[n.NodeId]), Cordoned: n.Cordoned, LogOutputBlocked: n.Report.GetLogOutputBlocked(),
 			Fitness: Fitness{State: n.Fitness.State, Causes: n.Fitness.Causes, Description: n.Fitness.Description, Relapses: n.Fitness.Relapses},
 		}

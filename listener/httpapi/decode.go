@@ -99,7 +99,7 @@ func newDecoder[I any](api huma.API, op huma.Operation) func(context.Context, *h
 		var d decoded
 		r = r.WithContext(context.WithValue(ctx, decodedKey{}, &d))
 		r.Header, r.Body = nil, io.NopCloser(bytes.NewReader(body))
-		r.URL = withCanonicalWords(r.URL, words)
+		r.URL = withCanonicalWords(withoutGuards(r.URL, op.OperationID), words)
 		run(humago.NewContext(&op, r, discardedResponse{}))
 		if d.problems != nil {
 			return nil, invalidInput(d.problems)

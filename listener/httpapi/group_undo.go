@@ -25,6 +25,14 @@ type UndoPlan struct {
 	Members  int32         `json:"members" doc:"The number of members of the group. Unless it is 0, the undo fails with GROUP_NOT_EMPTY."`
 }
 
+// UndoPreview is an UndoPlan that has not been executed.
+type UndoPreview struct {
+	UndoPlan
+
+	GroupRevision string `json:"group_revision" doc:"The revision of the group, for if_revision."`
+	Allowed       bool   `json:"allowed" doc:"Whether the caller has the permissions to execute the plan."`
+}
+
 // UndoMove is what an undo does in one partition.
 type UndoMove struct {
 	Topic     string  `json:"topic" example:"orders" doc:"The name of the topic."`
@@ -63,9 +71,13 @@ func (s *Server) registerGroupUndo() {
 	}, s.undoGroup)
 }
 
-func (s *Server) planGroupUndo(ctx context.Context, in *planUndoInput) (*UndoPlan, error) {
-	res, err := s.admin.PlanGroupUndo(ctx, &streamhousev1.PlanGroupUndoRequest{Group: in.Group, ChangeId: in.ChangeID})
-	return newUndoPlan(res.GetPlan()), err
+func (s *Server) planGroupUndo(ctx context.Context, in *planUndoInput) (*UndoPreview, error) {
+	revision, err := s.admin.GroupRevision(ctx, in.Group)
+	if err != nil {
+		return nil, err
+	}
+	plan, allowed, err := s.admin.PreviewUndo(ctx, in.Group, in.ChangeID)
+	return &UndoPreview{UndoPlan: *newUndoPlan(plan), GroupRevision: revision, Allowed: allowed}, err
 }
 
 func (s *Server) undoGroup(ctx context.Context, in *undoGroupInput) (*UndoPlan, error) {

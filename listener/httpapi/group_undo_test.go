@@ -22,10 +22,11 @@ func TestResetIsUndone(t *testing.T) {
 
 	commit("?reset=true", 3)
 	require.Equal(t, "reset", call[Group](f, http.MethodGet, "/groups/g", "").Undoable.Action)
-	plan := call[UndoPlan](f, http.MethodGet, "/groups/g/undo-plan?change_id=1", "")
+	plan := call[UndoPreview](f, http.MethodGet, "/groups/g/undo-plan?change_id=1", "")
 	require.Equal(t, []UndoMove{{Topic: "t", From: new(Offset(3)), To: new(Offset(2)), Saved: new(Offset(2))}}, plan.Moves)
 	body := fmt.Sprintf(`{"change_id":1,"revision":%d}`, plan.Revision)
-	require.Equal(t, plan, call[UndoPlan](f, http.MethodPost, "/groups/g/undo", body))
+	require.True(t, plan.Allowed)
+	require.Equal(t, plan.UndoPlan, call[UndoPlan](f, http.MethodPost, "/groups/g/undo", body))
 	require.Contains(t, f.do(http.MethodPost, "/groups/g/undo", body).body, "STALE_COMMIT")
 	require.Equal(t, []GroupOffset{{Offset: 2}}, call[GroupOffsets](f, http.MethodGet, "/groups/g/offsets/t", "").Offsets)
 }
@@ -39,7 +40,9 @@ func TestUndoNeedsPermissionsOnItsTopics(t *testing.T) {
 	f.enforce("alice",
 		access.ACL{User: "alice", Host: "*", Type: access.Groups, Name: "g", Operation: access.Read},
 		access.ACL{User: "alice", Host: "*", Type: access.Topics, Name: "t", Operation: access.Read})
-	require.Equal(t, []UndoMove{{Topic: "t", From: new(Offset(0))}}, call[UndoPlan](f, http.MethodGet, "/groups/g/undo-plan", "").Moves)
+	plan := call[UndoPreview](f, http.MethodGet, "/groups/g/undo-plan", "")
+	require.Equal(t, []UndoMove{{Topic: "t", From: new(Offset(0))}}, plan.Moves)
+	require.False(t, plan.Allowed)
 	r := f.do(http.MethodPost, "/groups/g/undo", "{}")
 	r.requireError(http.StatusForbidden, "PERMISSION_DENIED")
 	require.NotContains(t, r.body, "secret")

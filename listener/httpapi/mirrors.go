@@ -28,6 +28,7 @@ type Mirror struct {
 	PromotedTopics  int32          `json:"promoted_topics" doc:"The number of topics that are promoted."`
 	Progress        MirrorProgress `json:"progress" doc:"The progress of the topics that are not promoted."`
 	SourceSeenMs    int64          `json:"source_seen_ms,omitzero" doc:"When the source last reported its end offsets. It is absent if that is unknown."`
+	ID              string         `json:"id,omitzero" doc:"A value for if_id. It tells the mirror from an earlier one of the same name, and is absent if the metadata leader runs an older release."`
 }
 
 // MirrorSpec says what a mirror copies, and from where.
@@ -197,7 +198,7 @@ func newMirror(m *streamhousev1.Mirror) Mirror {
 	return Mirror{
 		Name: m.GetName(), SourceClusterID: m.GetSourceClusterId(), CreatedMs: m.GetCreatedMs(), State: m.GetState(), Error: m.GetError(),
 		Topics: m.GetTopics(), StoppedTopics: m.GetStoppedTopics(), PromotedTopics: m.GetPromotedTopics(),
-		Progress: newMirrorProgress(m.GetProgress()), SourceSeenMs: m.GetSourceSeenMs(),
+		Progress: newMirrorProgress(m.GetProgress()), SourceSeenMs: m.GetSourceSeenMs(), ID: m.GetId(),
 		Spec: MirrorSpec{
 			Source: spec.GetSource(), Secret: spec.GetSecret(), Topics: spec.GetTopics(), Groups: spec.GetGroups(),
 			ACLs: spec.GetAcls(), ClusterACLs: spec.GetClusterAcls(), Registry: spec.GetRegistry(), Keep: spec.GetKeep(),

@@ -60,6 +60,7 @@ type Queue struct {
 	MembersUnavailable bool             `json:"members_unavailable,omitzero" doc:"Whether the members are unknown, because the coordinator did not respond."`
 	Configs            []QueueConfig    `json:"configs" doc:"The configs, sorted by name. The list is empty if the caller is denied describe-configs."`
 	Actions            []string         `json:"actions" enum:"reset,redrive,alter_configs,delete" doc:"What the caller may do with the queue."`
+	Revision           string           `json:"revision" doc:"A value for if_revision. It differs after the queue has been recreated, reset or altered."`
 }
 
 // QueuePartition describes a queue in one partition.
@@ -202,7 +203,7 @@ func (s *Server) getQueue(ctx context.Context, in *QueuePath) (*Queue, error) {
 	for _, c := range q.GetConfigs() {
 		out.Configs = append(out.Configs, QueueConfig{Name: c.GetName(), Value: c.GetValue(), Explicit: c.GetIsSet(), Note: c.GetNote()})
 	}
-	out.Actions = s.queueActions(ctx, &out.QueueSummary)
+	out.Actions, out.Revision = s.queueActions(ctx, &out.QueueSummary), q.GetRevision()
 	return out, nil
 }
 

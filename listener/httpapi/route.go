@@ -93,7 +93,7 @@ func register[I any](s *Server, r route, success *huma.Response, handler func(co
 	success.Description = cmp.Or(success.Description, http.StatusText(r.Status))
 	op := huma.Operation{
 		OperationID: r.ID, Method: r.Method, Path: r.Path, Tags: []string{r.Tag}, Summary: r.Summary, Description: r.Description,
-		DefaultStatus: r.Status, RejectUnknownQueryParameters: true, MaxBodyBytes: -1,
+		DefaultStatus: r.Status, RejectUnknownQueryParameters: true, MaxBodyBytes: -1, Parameters: guardParams(r.ID),
 		Responses: map[string]*huma.Response{
 			strconv.Itoa(r.Status): success,
 			"default": {
@@ -117,7 +117,7 @@ func register[I any](s *Server, r route, success *huma.Response, handler func(co
 			if err != nil {
 				return err
 			}
-			return handler(ctx, x, in)
+			return handler(withPreconditions(ctx, r.ID, req, in), x, in)
 		})
 	})
 }

@@ -35,7 +35,8 @@ type SubjectDetails struct {
 	SubjectSummary
 	Versions []VersionHeader `json:"versions" doc:"The versions, newest first, including those that are soft-deleted."`
 	Page
-	Actions []string `json:"actions" enum:"write,alter_configs,delete" doc:"What the caller may do with the subject."`
+	Actions  []string `json:"actions" enum:"write,alter_configs,delete" doc:"What the caller may do with the subject."`
+	Revision string   `json:"revision" doc:"A value for if_revision. It differs after a version has been added or deleted."`
 }
 
 // SubjectChange describes a change to the config of a subject.
@@ -131,7 +132,7 @@ func (s *Server) describeSubject(ctx context.Context, in *describeSubjectInput) 
 	if err != nil {
 		return nil, err
 	}
-	out := &SubjectDetails{SubjectSummary: newSubjectSummary(info), Page: page}
+	out := &SubjectDetails{SubjectSummary: newSubjectSummary(info), Page: page, Revision: info.Revision()}
 	for _, v := range versions {
 		out.Versions = append(out.Versions, newVersionHeader(v))
 	}

@@ -15,13 +15,14 @@ import (
 
 // TopicConfig is one config of a topic.
 type TopicConfig struct {
-	Name        string `json:"name" example:"retention.ms" doc:"The config's name, which is the same as in Kafka."`
-	Value       string `json:"value" example:"2592000000" doc:"The value that the topic sets, or else the default."`
-	Default     string `json:"default" example:"604800000" doc:"The value for topics that do not set the config."`
-	Explicit    bool   `json:"explicit" doc:"Whether the topic sets the config."`
-	HasEffect   bool   `json:"has_effect" doc:"False for a config that is stored only for compatibility with Kafka."`
-	Description string `json:"description" doc:"What the config does."`
-	Note        string `json:"note,omitzero" doc:"Present if the value that the topic sets cannot take effect. It says which value applies instead, and why."`
+	Name         string `json:"name" example:"retention.ms" doc:"The config's name, which is the same as in Kafka."`
+	Value        string `json:"value" example:"2592000000" doc:"The value that the topic sets, or else the default."`
+	Default      string `json:"default" example:"604800000" doc:"The value for topics that do not set the config."`
+	Explicit     bool   `json:"explicit" doc:"Whether the topic sets the config."`
+	HasEffect    bool   `json:"has_effect" doc:"False for a config that is stored only for compatibility with Kafka."`
+	Description  string `json:"description" doc:"What the config does."`
+	Note         string `json:"note,omitzero" doc:"Present if the value that the topic sets cannot take effect. It says which value applies instead, and why."`
+	AppliedValue string `json:"applied_value,omitzero" doc:"The value that applies instead, if there is a note."`
 }
 
 // TopicConfigs lists the configs of a topic.
@@ -98,7 +99,7 @@ func (s *Server) describeTopicConfigs(ctx context.Context, t *fsm.Topic) *TopicC
 	out := new(TopicConfigs)
 	for _, c := range s.admin.TopicConfigs(ctx, t) {
 		out.Configs = append(out.Configs, TopicConfig{
-			Name: c.Name, Value: c.Value, Default: c.Default, Explicit: c.Explicit, Note: c.Note,
+			Name: c.Name, Value: c.Value, Default: c.Default, Explicit: c.Explicit, Note: c.Note, AppliedValue: c.Applied,
 			HasEffect: fsm.ConfigHasEffect(c.Name), Description: fsm.ConfigDescription(c.Name),
 		})
 	}

@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/google/uuid"
-
 	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -24,6 +22,7 @@ type TopicSummary struct {
 	CreatedMs           int64    `json:"created_ms" doc:"When the topic was created."`
 	CleanupPolicy       string   `json:"cleanup_policy" example:"delete" doc:"The config cleanup.policy: delete, compact, or both separated by a comma."`
 	Mirror              string   `json:"mirror,omitzero" example:"old" doc:"The mirror that copies the topic, which is then read-only regardless of the caller's permissions. It is absent once the topic is promoted."`
+	Protected           bool     `json:"protected" doc:"Whether the config deletion.protection.enable is in effect, and rejects the requests that could delete the topic or its records."`
 	SizeBytes           *int64   `json:"size_bytes,omitzero" doc:"The size of one copy of the retained records, as they are stored: with batch headers, and compressed if the producer compressed them. It is the bytes in the bucket plus those that wait for their upload, and is absent if a shard did not report the latter."`
 	BucketBytes         int64    `json:"bucket_bytes" doc:"The size of the topic's segments in the bucket. A segment counts until all of its records are deleted. Indexes, and objects that wait for their deletion, are not included."`
 	MonthlyCost         float64  `json:"monthly_cost" example:"0.23" doc:"An estimate of what bucket_bytes costs per month, in US dollars, at the node's --object-store-price. Requests and network traffic are not included."`
@@ -36,9 +35,9 @@ type TopicSummary struct {
 type Topic struct {
 	TopicSummary
 	UUID              string       `json:"uuid" format:"uuid" doc:"The topic's UUID. A topic that is deleted and recreated with the same name gets a new one."`
+	Incarnation       uint64       `json:"incarnation" doc:"A number that increases whenever a topic takes the name, by its creation or by a restore."`
 	Records           *int64       `json:"records,omitzero" doc:"The sum over all partitions of log_end_offset minus log_start_offset. It includes transaction markers, aborted records and the gaps of compaction, so the topic may have fewer records. It is absent if a shard did not report."`
 	CompactionHeld    bool         `json:"compaction_held" doc:"Whether the topic had the compact policy before the cluster could compact, and waits for enable_compaction."`
-	Protected         bool         `json:"protected" doc:"Whether the config deletion.protection.enable is in effect, and rejects the requests that could delete the topic or its records."`
 	UndeleteWindowMs  int64        `json:"undelete_window_ms" doc:"How long the topic can be restored if it is deleted through this node. It is 0 if its deletion would be permanent."`
 	MaxRecordBytes    int          `json:"max_record_bytes" doc:"The size limit of a record: the lower of the config max.message.bytes and the node's --max-record-bytes."`
 	Storage           TopicStorage `json:"storage" doc:"Where the topic's bytes are."`
@@ -187,7 +186,7 @@ func parseTopicCursor(sort, cursor string) (*admin.TopicPosition, error) {
 func newTopicSummary(t *admin.TopicSummary) TopicSummary {
 	out := TopicSummary{
 		Name: t.Name, Partitions: t.NumPartitions(), CreatedMs: t.CreatedMs, SizeBytes: t.RetainedBytes, BucketBytes: t.BucketBytes, MonthlyCost: t.MonthlyCost,
-		CleanupPolicy: cmp.Or(t.Config[fsm.ConfigCleanupPolicy], fsm.ConfigDefault(fsm.ConfigCleanupPolicy)),
+		CleanupPolicy: cmp.Or(t.Config[fsm.ConfigCleanupPolicy], fsm.ConfigDefault(fsm.ConfigCleanupPolicy)), Protected: t.Protected,
 	}
 	if t.Mirrored() {
 		out.Mirror = t.Mirror.GetMirror()
@@ -240,8 +239,8 @@ func (s *Server) describeTopic(ctx context.Context, t *fsm.Topic) *Topic {
 	out := &Topic{
 		TopicSummary: newTopicSummary(&d.TopicSummary), CompactionHeld: t.CompactionHeld, MaxRecordBytes: s.broker.Limits(t).RecordBytes,
 		Storage:      TopicStorage{BucketBytes: d.BucketBytes, Segments: d.Segments, PricePerGBMonth: d.BucketPrice},
-		MissingNodes: d.Gaps.Nodes, UnavailableShards: d.Gaps.Shards, UUID: uuid.UUID(t.UUID).String(),
-		Protected: d.Protected, UndeleteWindowMs: d.UndeleteWindow.Milliseconds(),
+		MissingNodes: d.Gaps.Nodes, UnavailableShards: d.Gaps.Shards, UUID: t.ID(),
+		Incarnation: t.Incarnation(), UndeleteWindowMs: d.UndeleteWindow.Milliseconds(),
 	}
 	if u := d.Usage; u != nil {
 		out.Records = &u.Offsets

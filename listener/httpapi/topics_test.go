@@ -75,7 +75,8 @@ func TestTopicConfigs(t *testing.T) {
 		{Name: "segment.bytes", Value: "1073741824", Default: "1073741824"},
 		{
 			Name: "segment.ms", Value: "0", Default: "604800000", Explicit: true, HasEffect: true,
-			Note: `The value "0" cannot take effect (must be an integer from 1 to 9223372036854775807), so 604800000 applies.`,
+			Note:         `The value "0" cannot take effect (must be an integer from 1 to 9223372036854775807), so 604800000 applies.`,
+			AppliedValue: "604800000",
 		},
 	} {
 		want.Description = fsm.ConfigDescription(want.Name)

@@ -18,6 +18,7 @@ type User struct {
 	Disabled    bool    `json:"disabled" doc:"Whether all of the user's credentials are rejected."`
 	HasPassword bool    `json:"has_password" doc:"Whether the user has a password."`
 	Tokens      []Token `json:"tokens" doc:"The user's tokens, without their secrets."`
+	ID          string  `json:"id" doc:"A value for if_id. It tells the user from an earlier one of the same name."`
 }
 
 // Token describes a token without its secret.
@@ -114,7 +115,7 @@ func (s *Server) listUsers(ctx context.Context, in *Paging) (*UserList, error) {
 	users, page, err := pageByKey(*in, slices.Collect(state.Users()), func(u access.User) string { return u.Name })
 	out := &UserList{Page: page}
 	for _, u := range users {
-		user := User{Name: u.Name, Admin: u.Admin, Disabled: u.Disabled, HasPassword: len(u.Scram) > 0}
+		user := User{Name: u.Name, ID: u.ID(), Admin: u.Admin, Disabled: u.Disabled, HasPassword: len(u.Scram) > 0}
 		for _, t := range u.Tokens {
 			user.Tokens = append(user.Tokens, tokenOf(t))
 		}

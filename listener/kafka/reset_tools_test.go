@@ -76,7 +76,7 @@ func TestDeletedOffsetsAreSaved(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, group.ActionDeleteGroup, plan.Changes[0].Action)
 	require.Equal(t, group.ActionDeleteOffsets, plan.Changes[1].Action)
-	_, err = coordinator.Undo(t.Context(), "g", 1, plan.Revision())
+	_, err = coordinator.Undo(t.Context(), "g", 1, plan.Revision(), "")
 	require.NoError(t, err)
 	restored, err := coordinator.Offsets(t.Context(), "g", nil)
 	require.NoError(t, err)

@@ -41,8 +41,8 @@ type Command struct {
 	Conversion *Conversion
 	// Tenure may be set together with Classic. The generation is then rejected if the group has another tenure.
 	Tenure *classic.Tenure
-	// Revision may be set together with Delete or Native, from fsm.FeatureLevelSafeDefaults on. The command is then rejected
-	// if the group's offsets have another Revision.
+	// Revision may be set together with Delete, Undo or Native, from fsm.FeatureLevelSafeDefaults on. The command is
+	// then rejected if the group's offsets have another Revision.
 	Revision string
 }
 

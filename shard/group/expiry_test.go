@@ -231,7 +231,7 @@ func TestCrowdedShardEvictsItsOldestUnusedOffsets(t *testing.T) {
 
 				plan, err := f.PlanUndo("oldest", 0)
 				require.NoError(t, err)
-				_, err = f.Undo(t.Context(), "oldest", 0, plan.Revision())
+				_, err = f.Undo(t.Context(), "oldest", 0, plan.Revision(), "")
 				require.NoError(t, err)
 				require.Equal(t, offsets, f.registry.Offsets("oldest", nil))
 			})

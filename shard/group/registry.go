@@ -143,8 +143,11 @@ func (r *Registry) HadMembers(name string) bool {
 // Apply applies a command with the given timestamp. An error means that the command was rejected and nothing has
 // changed. A command with Commit or Copy set must be passed to the method of that name instead.
 func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
-	if err := r.checkRevision(c.Group, c.Revision); err != nil && r.Has(c.Group) { // The retry of a deletion finds no group.
-		return Result{}, err
+	// A deletion has better errors for a group that is missing, as in its retry, and for one with members.
+	if g := r.groups[c.Group]; c.Delete == nil || g != nil && g.empty() {
+		if err := r.checkRevision(c.Group, c.Revision); err != nil {
+			return Result{}, err
+		}
 	}
 	switch {
 	case c.Conversion != nil:

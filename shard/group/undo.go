@@ -107,7 +107,8 @@ func (r *Registry) planUndo(view *fsm.View, name string, changeID uint32, nowMs 
 }
 
 // Undo atomically executes the plan with the given revision, and returns it. The group must have no members.
-func (c *Coordinator) Undo(ctx context.Context, name string, changeID uint32, revision int64) (UndoPlan, error) {
+// groupRevision is Command.Revision.
+func (c *Coordinator) Undo(ctx context.Context, name string, changeID uint32, revision int64, groupRevision string) (UndoPlan, error) {
 	plan, err := c.PlanUndo(name, changeID)
 	switch {
 	case err != nil:
@@ -135,7 +136,8 @@ func (c *Coordinator) Undo(ctx context.Context, name string, changeID uint32, re
 	}
 	// Saved offsets prove the feature level, but this node's window may be shorter than that of the node that saved them.
 	nowMs := clustertime.Now().UnixMilli()
-	_, err = c.propose(ctx, Command{Group: name, Undo: undo, Save: &Save{TimeMs: nowMs, ExpiresMs: nowMs + c.undoWindow.Milliseconds()}})
+	save := &Save{TimeMs: nowMs, ExpiresMs: nowMs + c.undoWindow.Milliseconds()}
+	_, err = c.propose(ctx, Command{Group: name, Undo: undo, Save: save, Revision: groupRevision})
 	return plan, err
 }
 

@@ -100,7 +100,7 @@ func (f *undoFixture) plan(id uint32) UndoPlan {
 
 // undo undoes a change, and returns the group's offsets.
 func (f *undoFixture) undo(id uint32) positions {
-	_, err := f.Undo(f.t.Context(), "g", id, f.plan(id).Revision())
+	_, err := f.Undo(f.t.Context(), "g", id, f.plan(id).Revision(), "")
 	require.NoError(f.t, err)
 	f.wait(time.Second)
 	return f.positions()
@@ -309,13 +309,13 @@ func TestRejectedUndoChangesNothing(t *testing.T) {
 			_, err := f.propose(t.Context(), Command{Group: "g", Undo: &Undo{ChangeID: p.ChangeID, Revision: p.Revision()}, Save: save})
 			return err
 		}
-		_, err := f.Undo(t.Context(), "g", stale.ChangeID, stale.Revision())
+		_, err := f.Undo(t.Context(), "g", stale.ChangeID, stale.Revision(), "")
 		require.ErrorIs(t, err, ErrStaleUndo)
 		require.ErrorIs(t, apply(stale), ErrStaleUndo)
 
 		leave := f.consume(nil)
 		require.Equal(t, 1, f.plan(0).Members)
-		_, err = f.Undo(t.Context(), "g", 0, current.Revision())
+		_, err = f.Undo(t.Context(), "g", 0, current.Revision(), "")
 		require.Equal(t, reason.GroupNotEmpty, reason.Of(err).Reason)
 		require.ErrorIs(t, apply(current), ErrNotEmpty)
 		leave()

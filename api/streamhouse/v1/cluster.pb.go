@@ -409,8 +409,10 @@ type NodeStatus struct {
 	// True if the node is a live voter of the metadata group on which a quorum cannot rely. Either it lacks entries that
 	// were committed several seconds ago, or it has a fault that stalls replication.
 	MetadataLagging bool `protobuf:"varint,16,opt,name=metadata_lagging,json=metadataLagging,proto3" json:"metadata_lagging,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Tells the node from one that had its ID and has been removed. Older nodes leave it empty.
+	MembershipId  string `protobuf:"bytes,17,opt,name=membership_id,json=membershipId,proto3" json:"membership_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -553,6 +555,13 @@ func (x *NodeStatus) GetMetadataLagging() bool {
 		return x.MetadataLagging
 	}
 	return false
+}
+
+func (x *NodeStatus) GetMembershipId() string {
+	if x != nil {
+		return x.MembershipId
+	}
+	return ""
 }
 
 // NodeFitness is a node's assessment of whether it should lead Raft groups.
@@ -2844,7 +2853,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"nodes_seen\x18\x01 \x01(\x05R\tnodesSeen\x12%\n" +
 	"\x0enodes_expected\x18\x02 \x01(\x05R\rnodesExpected\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\"\x90\x05\n" +
+	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\"\xb5\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -2863,7 +2872,8 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\tlisteners\x18\r \x03(\v2).streamhouse.v1.NodeStatus.ListenersEntryR\tlisteners\x125\n" +
 	"\afitness\x18\x0e \x01(\v2\x1b.streamhouse.v1.NodeFitnessR\afitness\x12\x1a\n" +
 	"\bcordoned\x18\x0f \x01(\bR\bcordoned\x12)\n" +
-	"\x10metadata_lagging\x18\x10 \x01(\bR\x0fmetadataLagging\x1a<\n" +
+	"\x10metadata_lagging\x18\x10 \x01(\bR\x0fmetadataLagging\x12#\n" +
+	"\rmembership_id\x18\x11 \x01(\tR\fmembershipId\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +

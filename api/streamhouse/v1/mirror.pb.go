@@ -214,7 +214,9 @@ type Mirror struct {
 	// Covers the topics that are not promoted.
 	Progress *MirrorProgress `protobuf:"bytes,10,opt,name=progress,proto3" json:"progress,omitempty"`
 	// When the source last reported its end offsets, in milliseconds since the Unix epoch, or 0 if that is unknown.
-	SourceSeenMs  int64 `protobuf:"varint,11,opt,name=source_seen_ms,json=sourceSeenMs,proto3" json:"source_seen_ms,omitempty"`
+	SourceSeenMs int64 `protobuf:"varint,11,opt,name=source_seen_ms,json=sourceSeenMs,proto3" json:"source_seen_ms,omitempty"`
+	// Tells the mirror from an earlier one of the same name. Older nodes leave it empty.
+	Id            string `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -324,6 +326,13 @@ func (x *Mirror) GetSourceSeenMs() int64 {
 		return x.SourceSeenMs
 	}
 	return 0
+}
+
+func (x *Mirror) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
 }
 
 // MirrorProgress says how far a copy is behind its source. A field is absent if its value is unknown.
@@ -2062,7 +2071,7 @@ const file_streamhouse_v1_mirror_proto_rawDesc = "" +
 	"\x0eallow_takeover\x18\x0f \x03(\tR\rallowTakeover\x1a=\n" +
 	"\x0fPrincipalsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x03\n" +
 	"\x06Mirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.streamhouse.v1.MirrorSpecR\x04spec\x12*\n" +
@@ -2076,7 +2085,8 @@ const file_streamhouse_v1_mirror_proto_rawDesc = "" +
 	"\x0fpromoted_topics\x18\t \x01(\x05R\x0epromotedTopics\x12:\n" +
 	"\bprogress\x18\n" +
 	" \x01(\v2\x1e.streamhouse.v1.MirrorProgressR\bprogress\x12$\n" +
-	"\x0esource_seen_ms\x18\v \x01(\x03R\fsourceSeenMs\"\x9c\x02\n" +
+	"\x0esource_seen_ms\x18\v \x01(\x03R\fsourceSeenMs\x12\x0e\n" +
+	"\x02id\x18\f \x01(\tR\x02id\"\x9c\x02\n" +
 	"\x0eMirrorProgress\x12$\n" +
 	"\vlag_records\x18\x01 \x01(\x03H\x00R\n" +
 	"lagRecords\x88\x01\x01\x12$\n" +

@@ -1538,7 +1538,9 @@ type DescribeQueueResponse struct {
 	MembersUnavailable bool `protobuf:"varint,5,opt,name=members_unavailable,json=membersUnavailable,proto3" json:"members_unavailable,omitempty"`
 	// The jobs of this queue with a dead letter that no redrive has covered. It is absent if the number is unknown, or if the
 	// caller may not describe the dead-letter topic.
-	DeadLetters   *int64 `protobuf:"varint,6,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
+	DeadLetters *int64 `protobuf:"varint,6,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
+	// Differs after the queue has been recreated, reset or altered. Older nodes leave it empty.
+	Revision      string `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1613,6 +1615,13 @@ func (x *DescribeQueueResponse) GetDeadLetters() int64 {
 		return *x.DeadLetters
 	}
 	return 0
+}
+
+func (x *DescribeQueueResponse) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
 }
 
 // AlterQueueRequest describes a change to a queue.
@@ -2630,7 +2639,7 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"\x06queues\x18\x01 \x03(\v2\x1c.streamhouse.v1.QueueSummaryR\x06queues\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"*\n" +
 	"\x14DescribeQueueRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xe7\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x83\x03\n" +
 	"\x15DescribeQueueResponse\x126\n" +
 	"\asummary\x18\x01 \x01(\v2\x1c.streamhouse.v1.QueueSummaryR\asummary\x125\n" +
 	"\aconfigs\x18\x02 \x03(\v2\x1b.streamhouse.v1.QueueConfigR\aconfigs\x12>\n" +
@@ -2639,7 +2648,8 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"partitions\x125\n" +
 	"\amembers\x18\x04 \x03(\v2\x1b.streamhouse.v1.QueueMemberR\amembers\x12/\n" +
 	"\x13members_unavailable\x18\x05 \x01(\bR\x12membersUnavailable\x12&\n" +
-	"\fdead_letters\x18\x06 \x01(\x03H\x00R\vdeadLetters\x88\x01\x01B\x0f\n" +
+	"\fdead_letters\x18\x06 \x01(\x03H\x00R\vdeadLetters\x88\x01\x01\x12\x1a\n" +
+	"\brevision\x18\a \x01(\tR\brevisionB\x0f\n" +
 	"\r_dead_letters\"\x9d\x02\n" +
 	"\x11AlterQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12O\n" +

@@ -49,8 +49,8 @@ type GroupCommand struct {
 	Conversion *GroupConversion `protobuf:"bytes,15,opt,name=conversion,proto3" json:"conversion,omitempty"`
 	// Set together with classic, at feature level 19 or above.
 	Tenure *GroupTenure `protobuf:"bytes,16,opt,name=tenure,proto3" json:"tenure,omitempty"`
-	// May be set together with delete or native_commit, which are then rejected unless the group's offsets have this
-	// revision. Requires feature level 20.
+	// May be set together with delete, undo or native_commit, which are then rejected unless the group's offsets have
+	// this revision. Requires feature level 20.
 	Revision      string `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

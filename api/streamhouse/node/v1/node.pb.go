@@ -2734,7 +2734,9 @@ type UndoGroupRequest struct {
 	// 0 selects the latest change.
 	ChangeId uint32 `protobuf:"varint,3,opt,name=change_id,json=changeId,proto3" json:"change_id,omitempty"`
 	// The revision of the plan to execute, or 0 to only return the plan.
-	Revision      int64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision int64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	// If set, the undo is rejected unless the group's offsets have this revision. Requires feature level 20.
+	GroupRevision string `protobuf:"bytes,5,opt,name=group_revision,json=groupRevision,proto3" json:"group_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2795,6 +2797,13 @@ func (x *UndoGroupRequest) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *UndoGroupRequest) GetGroupRevision() string {
+	if x != nil {
+		return x.GroupRevision
+	}
+	return ""
 }
 
 type UndoGroupResponse struct {
@@ -7119,12 +7128,13 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
 	"\bmetadata\x18\x03 \x01(\tR\bmetadata\"U\n" +
 	"\x15CommitOffsetsResponse\x12<\n" +
-	"\bprevious\x18\x01 \x03(\v2 .streamhouse.node.v1.GroupOffsetR\bprevious\"w\n" +
+	"\bprevious\x18\x01 \x03(\v2 .streamhouse.node.v1.GroupOffsetR\bprevious\"\x9e\x01\n" +
 	"\x10UndoGroupRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
 	"\tchange_id\x18\x03 \x01(\rR\bchangeId\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x03R\brevision\"K\n" +
+	"\brevision\x18\x04 \x01(\x03R\brevision\x12%\n" +
+	"\x0egroup_revision\x18\x05 \x01(\tR\rgroupRevision\"K\n" +
 	"\x11UndoGroupResponse\x126\n" +
 	"\x04plan\x18\x01 \x01(\v2\".streamhouse.meta.v1.GroupUndoPlanR\x04plan\"~\n" +
 	"\x13FetchOffsetsRequest\x12\x14\n" +
