@@ -48,6 +48,8 @@ type GroupInfo struct {
 	Rebalances []group.Rebalance
 	// Undoable is the latest change to the offsets that can be undone, or nil.
 	Undoable *streamhousev1.GroupChange
+	// Revision is the group.Revision of all committed offsets, including those that the caller may not see.
+	Revision string
 }
 
 // Summary summarizes the group's membership.
@@ -183,6 +185,7 @@ func (a *Groups) groupWithoutLag(ctx context.Context, name string) (*GroupInfo, 
 	if g.LatestChange != nil {
 		g.Undoable = groupChangeToProto(*g.LatestChange)
 	}
+	g.Revision = group.Revision(offsets)
 	g.NamedState = a.FilterTopics(ctx, g.NamedState)
 	g.Partitions = a.groupPartitions(ctx, &g.NamedState, offsets)
 	for _, m := range g.State.Members {

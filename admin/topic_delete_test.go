@@ -12,8 +12,8 @@ import (
 
 func TestDeleteTopicByUUIDSparesItsSuccessor(t *testing.T) {
 	f, _ := newTrimFixture(t)
-	old := f.Meta.DeleteTopic(t, "t").UUID
-	current := f.Meta.CreateTopic(t, "t", 1, nil).UUID
+	old := f.Meta.RecreateTopic(t, "t", 1).UUID
+	current := f.Meta.RecreateTopic(t, "t", 1).UUID
 	remove := func(name string, id []byte) error {
 		return errorOf(f.DeleteTopic(t.Context(), &streamhousev1.DeleteTopicRequest{Name: name, Uuid: id}))
 	}

@@ -53,8 +53,12 @@ func TestEventsHideGroupsAndNameMissingNodes(t *testing.T) {
 		access.ACL{User: "viewer", Operation: access.Describe, Type: access.Groups, Name: "visible"})
 	require.Equal(t, EventList{
 		Events:       []Event{{TimeMs: 2, Kind: "rebalance", Severity: "info", Message: "About visible", Group: "visible"}},
+		Total:        2,
 		MissingNodes: []string{"n2", "n3"},
 	}, call[EventList](f, http.MethodGet, "/cluster/events?limit=1", ""))
+	require.Equal(t, 1, call[EventList](f, http.MethodGet, "/cluster/events?kind=rebalance&search=VISIBLE", "").Total)
+	require.Zero(t, call[EventList](f, http.MethodGet, "/cluster/events?search=secret", "").Total)
+	require.Empty(t, call[EventList](f, http.MethodGet, "/cluster/events?severity=error", "").Events)
 }
 
 func TestEventsReplaceInvalidUTF8InGroupNames(t *testing.T) {

@@ -70,16 +70,18 @@ type Group struct {
 	Trend
 	PartialLag
 
-	Epoch       int32            `json:"epoch" doc:"The group's epoch or generation, which increases with every rebalance."`
-	Coordinator string           `json:"coordinator" example:"n1" doc:"The node that coordinates the group."`
-	Shard       uint32           `json:"shard" doc:"The shard that stores the group."`
-	Lag         *int64           `json:"lag,omitzero" doc:"The number of unread records. It is absent if the lag of a partition is unknown."`
-	LagSeconds  *float64         `json:"lag_seconds,omitzero" doc:"The age of the oldest unread record. It is absent if the age is unknown for a partition."`
-	Members     []Member         `json:"members" doc:"The members."`
-	Partitions  []GroupPartition `json:"partitions" doc:"The partitions that the group consumes or has consumed, sorted by topic and number."`
-	Rebalances  []Rebalance      `json:"rebalances" doc:"The last rebalances since the coordinator took over the group, newest first."`
-	Undoable    *GroupChange     `json:"undoable,omitzero" doc:"The latest change to the offsets that can be undone. It is absent if there is none."`
-	Actions     []string         `json:"actions" enum:"reset,delete" doc:"What the caller may do with the group."`
+	Epoch            int32            `json:"epoch" doc:"The group's epoch or generation, which increases with every rebalance."`
+	Coordinator      string           `json:"coordinator" example:"n1" doc:"The node that coordinates the group."`
+	Shard            uint32           `json:"shard" doc:"The shard that stores the group."`
+	Lag              *int64           `json:"lag,omitzero" doc:"The number of unread records. It is absent if the lag of a partition is unknown."`
+	LagSeconds       *float64         `json:"lag_seconds,omitzero" doc:"The age of the oldest unread record. It is absent if the age is unknown for a partition."`
+	Members          []Member         `json:"members" doc:"The members."`
+	Partitions       []GroupPartition `json:"partitions" doc:"The partitions that the group consumes or has consumed, sorted by topic and number."`
+	Rebalances       []Rebalance      `json:"rebalances" doc:"The last rebalances since the coordinator took over the group, newest first."`
+	Undoable         *GroupChange     `json:"undoable,omitzero" doc:"The latest change to the offsets that can be undone. It is absent if there is none."`
+	Actions          []string         `json:"actions" enum:"reset,delete" doc:"What the caller may do with the group."`
+	Revision         string           `json:"revision" doc:"A value for if_revision. It differs whenever the committed offsets do."`
+	UndeleteWindowMs int64            `json:"undelete_window_ms" doc:"How long a reset or a deletion can be undone, by this node's settings. It is 0 if they are permanent."`
 }
 
 // Member is a member of a consumer group.
@@ -230,6 +232,7 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 		Epoch: g.Epoch, Coordinator: g.Coordinator, Shard: g.Shard,
 		Lag: unlessNegative(total.Records), LagSeconds: unlessNegative(total.Seconds),
 	}
+	out.Revision, out.UndeleteWindowMs = g.Revision, s.admin.UndeleteWindow().Milliseconds()
 	if g.Undoable != nil {
 		out.Undoable = new(newGroupChange(g.Undoable))
 	}

@@ -237,7 +237,7 @@ func TestOffsetsAreReset(t *testing.T) {
 	plan := func(fields string) ResetPlan {
 		return call[ResetPlan](f, http.MethodPost, path+"/reset-plan", `{"topic":"t",`+fields+`}`)
 	}
-	require.Equal(t, ResetPlan{Topic: "t", Moves: []Move{{0, nil, 3}, {1, nil, 2}}}, plan(`"to":"end"`), "the group need not exist")
+	require.Equal(t, []Move{{0, nil, 3}, {1, nil, 2}}, plan(`"to":"end"`).Moves, "the group need not exist")
 	call[noContent](f, http.MethodPut, path+"/offsets/t", `{"offsets":[{"partition":0,"offset":"1"}]}`)
 	from := new(Offset(1))
 	require.Equal(t, []Move{{0, from, 0}, {1, nil, 0}}, plan(`"to":"start"`).Moves)

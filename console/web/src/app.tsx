@@ -13,6 +13,7 @@ import { BalancePage } from "./pages/balance/page";
 import { ChartsPage } from "./pages/charts";
 import { ClientPage } from "./pages/clients/client";
 import { ClientsPage } from "./pages/clients/list";
+import { EventsPage } from "./pages/events";
 import { GroupPage } from "./pages/groups/group";
 import { GroupsPage } from "./pages/groups/list";
 import { LoginPage } from "./pages/login";
@@ -140,6 +141,8 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
       );
     case "mirrors":
       return name === undefined ? <MirrorsPage /> : <MirrorPage key={name} name={name} query={query} />;
+    case "events":
+      return <EventsPage query={query} />;
     case "balance":
       return <BalancePage />;
     case "charts":

@@ -9,6 +9,8 @@ export interface Resource<T> {
   /** When the data arrived. */
   loadedMs?: number;
   reload: () => void;
+  /** Set from a call of reload until its result has arrived. */
+  reloading: boolean;
 }
 
 /** How often a visible page refreshes. The nodes sample their metrics at the same interval. */
@@ -19,6 +21,9 @@ export const pollMs = 5000;
  * waiting for its long timeout, and until then the old data would pass for current.
  */
 export const Outage = createContext<ApiError | undefined>(undefined);
+
+/** The window receives this event when the page is known to be outdated. Every resource that polls then reloads. */
+export const pageOutdated = "page-outdated";
 
 /** These errors mean that the viewer must no longer see the old data. */
 const finalReasons = /_NOT_FOUND$|^PERMISSION_DENIED$/;
@@ -33,7 +38,9 @@ export function useResource<T>(
   intervalMs: number | ((data?: T) => number) = pollMs,
 ): Resource<T> {
   const id = JSON.stringify(key);
-  const [state, setState] = useState<Omit<Resource<T>, "reload"> & { id: string }>({ id });
+  const [state, setState] = useState<Omit<Resource<T>, "reload" | "reloading"> & { id: string; reloads?: number }>({
+    id,
+  });
   const [reloads, setReloads] = useState(0);
   const latestCall = useLatest(call);
   const latestInterval = useLatest(intervalMs);
@@ -52,7 +59,7 @@ export function useResource<T>(
       );
       if (abort.signal.aborted) return;
       const keepOld = !finalReasons.test(result.error?.reason ?? "");
-      setState((old) => ({ ...(keepOld && old.id === id ? old : {}), ...result, id }));
+      setState((old) => ({ ...(keepOld && old.id === id ? old : {}), ...result, id, reloads }));
       const interval = latestInterval.current;
       const waitMs = typeof interval === "number" ? interval : interval("data" in result ? result.data : undefined);
       if (waitMs > 0) timer = window.setTimeout(poll, waitMs);
@@ -65,9 +72,17 @@ export function useResource<T>(
   }, [id, reloads, latestInterval, latestCall]);
 
   const reload = useCallback(() => setReloads((n) => n + 1), []);
+  useEffect(() => {
+    const refresh = (): void => {
+      if (latestInterval.current !== 0) reload();
+    };
+    addEventListener(pageOutdated, refresh);
+    return () => removeEventListener(pageOutdated, refresh);
+  }, [reload, latestInterval]);
+  const reloading = (state.reloads ?? 0) !== reloads;
   const outage = useContext(Outage);
-  if (state.id !== id) return { error: outage, reload };
-  return { ...state, error: state.error ?? (intervalMs === 0 ? undefined : outage), reload };
+  if (state.id !== id) return { error: outage, reload, reloading };
+  return { ...state, error: state.error ?? (intervalMs === 0 ? undefined : outage), reload, reloading };
 }
 
 /** useLatest lets an effect use the newest value without restarting when the value changes. */

@@ -27,11 +27,29 @@ interface Editor {
 }
 
 /** inWords translates a number of milliseconds or bytes, and returns "" for other values. */
-function inWords({ name, value }: Config): string {
+function inWords(name: string, value: string): string {
   const n = Number(value);
   if (!/\.(ms|bytes)$/.test(name) || value === "" || Number.isNaN(n) || n === 0) return "";
   if (n < 0 || n > Number.MAX_SAFE_INTEGER) return "no limit";
   return name.endsWith(".ms") ? duration(n / 1000) : bytes(n);
+}
+
+/** Value never shows a setting as if it applied when it does not. A note names both the setting and what applies. */
+function Value({ config: c }: { config: Config }): VNode {
+  const ignored = c.note !== undefined || c.has_effect === false;
+  const applies = c.note === undefined ? c.value : (c.applied_value ?? "");
+  return (
+    <>
+      <Text>{applies}</Text>{" "}
+      {c.explicit && <Badge tone={ignored ? "warning" : "neutral"}>{ignored ? "setting ignored" : "set"}</Badge>}
+      {c.has_effect !== false && <p class="muted small">{inWords(c.name, applies)}</p>}
+      {c.note !== undefined && (
+        <p class="small">
+          <Text>{c.note}</Text>
+        </p>
+      )}
+    </>
+  );
 }
 
 /** EditSteps saves a config. If that can delete records, it shows the cluster's description of the effect first. */
@@ -78,6 +96,11 @@ function EditSteps({ config: c, editor, onClose }: { config: Config; editor: Edi
       onCancel={onClose}
     >
       {c.description !== undefined && <p>{c.description}</p>}
+      {c.note !== undefined && (
+        <p class="notice warning">
+          <Text>{c.note}</Text>
+        </p>
+      )}
       <Input
         label="Value"
         name="value"
@@ -100,15 +123,7 @@ export function configColumns(actions: string[], editor: Editor): Column<Config>
         </>
       ),
     },
-    {
-      title: "Value",
-      cell: (c) => (
-        <>
-          <Text>{c.value}</Text> {c.explicit && <Badge tone="neutral">set</Badge>}
-          <p class="muted small">{inWords(c)}</p>
-        </>
-      ),
-    },
+    { title: "Value", cell: (c) => <Value config={c} /> },
   ];
   if (actions.includes("alter_configs")) {
     columns.push({

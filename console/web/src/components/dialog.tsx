@@ -1,5 +1,6 @@
-import type { ComponentChildren, VNode } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { createContext, type ComponentChildren, type VNode } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { pageOutdated } from "../api/resource";
 import { useSession } from "../session";
 import { Field, Form, type Values } from "./form";
 import { CopyButton, Text } from "./text";
@@ -13,6 +14,8 @@ export function Dialog(props: { title: string; onClose: () => void; children: Co
     const dialog = ref.current;
     dialog?.showModal();
     return () => {
+      // The request may have failed because the object has changed.
+      if (dialog?.querySelector("[role=alert]")) dispatchEvent(new Event(pageOutdated));
       dialog?.close();
       if (opener instanceof HTMLElement) opener.focus();
     };
@@ -95,8 +98,28 @@ interface OpenerProps {
   disabled?: string;
 }
 
-/** DialogButton is a button that opens a dialog. */
-export function DialogButton(props: OpenerProps & { children: (close: () => void) => ComponentChildren }): VNode {
+type DialogProps = OpenerProps & { children: (close: () => void) => ComponentChildren };
+
+/** Reloading is true while the page's object is being reloaded after a change. */
+export const Reloading = createContext(false);
+
+/**
+ * OpenDialog keeps the props from the moment at which it opened. The page keeps polling behind it, and the dialog must
+ * neither describe nor change an object that has taken the name since.
+ */
+function OpenDialog({ opener, onClose }: { opener: DialogProps; onClose: () => void }): VNode | null {
+  const reloading = useContext(Reloading);
+  const [shown, setShown] = useState(reloading ? undefined : opener);
+  if (!shown && !reloading) setShown(opener);
+  return shown ? (
+    <Dialog title={shown.title ?? shown.label} onClose={onClose}>
+      {shown.children(onClose)}
+    </Dialog>
+  ) : null;
+}
+
+/** DialogButton is a button that opens a dialog. Its children must keep their state in components of their own. */
+export function DialogButton(props: DialogProps): VNode {
   const [open, setOpen] = useState(false);
   const close = (): void => setOpen(false);
   return (
@@ -111,11 +134,7 @@ export function DialogButton(props: OpenerProps & { children: (close: () => void
       >
         {props.label}
       </button>
-      {open && (
-        <Dialog title={props.title ?? props.label} onClose={close}>
-          {props.children(close)}
-        </Dialog>
-      )}
+      {open && <OpenDialog opener={props} onClose={close} />}
     </>
   );
 }

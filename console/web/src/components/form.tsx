@@ -67,6 +67,9 @@ interface FormProps {
 }
 
 function describeFailure(cause: unknown): string {
+  if (cause instanceof ApiError && cause.reason === "PRECONDITION_FAILED") {
+    return `nothing was changed, because ${cause.message.replace(/: its (id|revision) is [^:]*$/, "")}. Close this dialog to see the current state`;
+  }
   if (cause instanceof ApiError && cause.reason === "UNREACHABLE") {
     return `${cause.message}, so the request may or may not have taken effect`;
   }

@@ -17,6 +17,7 @@ const sections: { path?: string; label: string; needs?: Session["actions"][numbe
   { path: "mirrors", label: "Mirrors", needs: "describe_cluster" },
   { path: "balance", label: "Balance", needs: "describe_cluster" },
   { path: "charts", label: "Charts", needs: "describe_cluster" },
+  { path: "events", label: "Events", needs: "describe_cluster" },
   { path: "access", label: "Access", needs: "describe_access" },
 ];
 

@@ -2,6 +2,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect } from "preact/hooks";
 import { visible } from "../format";
 import { useSession } from "../session";
+import { Reloading } from "./dialog";
 import { Text } from "./text";
 
 export interface Link {
@@ -14,6 +15,8 @@ interface PageProps {
   parents?: Link[];
   badge?: ComponentChildren;
   actions?: ComponentChildren;
+  /** Delays the dialogs until the page has the result of a change, whose revision they need. */
+  reloading?: boolean;
   children: ComponentChildren;
 }
 
@@ -24,10 +27,10 @@ export function useTitle(title: string): void {
   }, [title, cluster]);
 }
 
-export function Page({ title, parents, badge, actions, children }: PageProps): VNode {
+export function Page({ title, parents, badge, actions, reloading = false, children }: PageProps): VNode {
   useTitle(title);
   return (
-    <>
+    <Reloading.Provider value={reloading}>
       <div class="page-head">
         {parents && (
           <nav aria-label="Breadcrumb">
@@ -45,7 +48,7 @@ export function Page({ title, parents, badge, actions, children }: PageProps): V
         <div class="actions">{actions}</div>
       </div>
       {children}
-    </>
+    </Reloading.Provider>
   );
 }
 

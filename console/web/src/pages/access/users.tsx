@@ -69,7 +69,7 @@ export function Users({ cursor }: { cursor?: string }): VNode {
 }
 
 function UserActions({ user, onDone }: { user: User; onDone: () => void }): VNode {
-  const params = { path: { user: user.name } };
+  const params = { path: { user: user.name }, query: { if_id: user.id } };
   const alter = (values: Values): Promise<unknown> => {
     const body = { admin: values.checked("admin"), disabled: values.checked("disabled") };
     return request((signal) => api.PATCH("/users/{user}", { params, body, signal }));
@@ -109,7 +109,7 @@ function NewPassword({ user, onClose, onDone }: { user: User; onClose: () => voi
   const [secret, setSecret] = useState<string>();
   if (secret) return <Secret secret={secret} onClose={onClose} />;
   const generate = async (): Promise<void> => {
-    const params = { path: { user: user.name } };
+    const params = { path: { user: user.name }, query: { if_id: user.id } };
     setSecret((await request((signal) => api.PUT("/users/{user}/password", { params, body: {}, signal }))).password);
     onDone();
   };

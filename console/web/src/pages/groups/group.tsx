@@ -1,19 +1,19 @@
 import type { VNode } from "preact";
-import { api, request } from "../../api/client";
+import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { Group } from "../../api/schema";
-import { Action } from "../../components/dialog";
 import { Page, Stat, Stats } from "../../components/layout";
 import { Panels, useDashboard } from "../../components/panel";
 import { Loaded } from "../../components/states";
 import { duration, perSecond, unknown } from "../../format";
-import { href, navigate } from "../../router";
+import { href } from "../../router";
 import { Blockers } from "../transactions/blockers";
 import { lagAge, lagRecords, outlooks, StateBadge } from "./badges";
+import { DeleteGroup } from "./delete";
 import { Members, Rebalances } from "./members";
 import { Diagnosis, PartitionLags, UnknownLag } from "./partitions";
 import { ResetOffsets } from "./reset";
-import { DeletedGroup, UndoNotice } from "./undo";
+import { UndoNotice } from "./undo";
 
 export function GroupPage({ name }: { name: string }): VNode {
   const params = { path: { group: name } };
@@ -24,30 +24,18 @@ export function GroupPage({ name }: { name: string }): VNode {
     <Page
       title={name}
       parents={[{ label: "Groups", href: href(["groups"]) }]}
+      reloading={group.reloading}
       badge={g && <StateBadge state={g.state} />}
       actions={
         <>
           {g?.actions.includes("reset") && g.partitions.length > 0 && <ResetOffsets group={g} onDone={group.reload} />}
-          {g?.actions.includes("delete") && (
-            <Action
-              label="Delete group"
-              confirmName={name}
-              run={() => request((signal) => api.DELETE("/groups/{group}", { params, signal }))}
-              onDone={() => navigate(href(["groups"]), "replace")}
-            >
-              <p>
-                This deletes the group and its committed offsets. Its consumers must be stopped first. During the
-                undelete window, you can undo the deletion on this page.
-              </p>
-            </Action>
-          )}
+          {g?.actions.includes("delete") && <DeleteGroup group={g} />}
         </>
       }
     >
-      {g?.undoable && (
-        <UndoNotice group={name} change={g.undoable} readOnly={!g.actions.includes("reset")} onDone={group.reload} />
+      {(g?.undoable ?? group.error?.reason === "GROUP_NOT_FOUND") && (
+        <UndoNotice key={g?.undoable?.time_ms} group={name} onDone={group.reload} />
       )}
-      {group.error?.reason === "GROUP_NOT_FOUND" && <DeletedGroup group={name} onDone={group.reload} />}
       <Loaded resource={group}>
         {(g) => (
           <>

@@ -8,9 +8,10 @@ import { Empty, Incomplete, Loaded } from "../../components/states";
 import { Filter, Pager, Table, type Column } from "../../components/table";
 import { Command, Text } from "../../components/text";
 import { count } from "../../format";
-import { href } from "../../router";
-import { useRestricted, useSession } from "../../session";
+import { href, navigate } from "../../router";
+import { useCan, useRestricted, useSession } from "../../session";
 import { lagRecords, LagAge, OutlookBadge, StateBadge } from "./badges";
+import { UndoNotice } from "./undo";
 
 const shownTopics = 3;
 
@@ -82,8 +83,23 @@ export function GroupsPage({ query }: { query: URLSearchParams }): VNode {
   const sort = oneOf({ name: 0, lag: 0 }, query.get("sort"), "name");
   const params = { query: { search: search.trim() || undefined, sort, cursor, limit: 50 } };
   const groups = useResource([params], (signal) => api.GET("/groups", { params, signal }));
+  const deleted = query.get("deleted") ?? (groups.data?.total === 0 ? search.trim() : "");
+  const canSeeEvents = useCan("describe_cluster");
   return (
-    <Page title="Consumer groups" actions={<Filter label="Filter groups" name="search" value={search} />}>
+    <Page
+      title="Consumer groups"
+      actions={
+        <>
+          <Filter label="Filter groups" name="search" value={search} />
+          {canSeeEvents && (
+            <a class="button" href={href(["events"], { kind: "change", search: "delete group" })}>
+              Recent deletions
+            </a>
+          )}
+        </>
+      }
+    >
+      {deleted && <UndoNotice group={deleted} named onDone={() => navigate(href(["groups", deleted]))} />}
       <div class="card">
         <Loaded resource={groups}>
           {(list) =>

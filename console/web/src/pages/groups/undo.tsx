@@ -1,11 +1,11 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { api, request } from "../../api/client";
+import { api, ApiError, request } from "../../api/client";
 import { useResource } from "../../api/resource";
-import type { GroupChange, UndoMove } from "../../api/schema";
+import type { GroupChange, UndoMove, UndoPreview } from "../../api/schema";
 import { ActionForm, DialogButton } from "../../components/dialog";
 import { Select } from "../../components/form";
-import { Loaded } from "../../components/states";
+import { Loaded, Unchecked } from "../../components/states";
 import { Table, type Column } from "../../components/table";
 import { Text } from "../../components/text";
 import { dateTime, plural } from "../../format";
@@ -39,37 +39,60 @@ interface UndoProps {
   onDone: () => void;
 }
 
-/** UndoNotice says that a change can be undone. It offers the undo unless readOnly is set. */
-export function UndoNotice({
-  change,
-  readOnly,
-  ...undo
-}: UndoProps & { change: GroupChange; readOnly?: boolean }): VNode {
+/**
+ * UndoNotice says that the latest change of a group can be undone, if there is one. The group need not exist. Only the
+ * plan shows whether the viewer may execute it, which also depends on its topics.
+ */
+export function UndoNotice({ group, named, onDone }: UndoProps & { named?: boolean }): VNode | null {
+  const params = { path: { group } };
+  const plan = useResource([group], (signal) => api.GET("/groups/{group}/undo-plan", { params, signal }), 0);
+  if (plan.error && nothingToOffer.includes(plan.error.reason)) return null;
+  const change = plan.data?.changes[0];
+  if (!change) return <Unchecked resource={plan} what="whether a change can be undone" />;
   return (
     <div class="notice">
+      {named && (
+        <>
+          Group <Text>{group}</Text>:{" "}
+        </>
+      )}
       {describe(change)} can be undone until {dateTime(change.expires_ms)}.{" "}
-      {!readOnly && <DialogButton label="Undo">{(close) => <Preview {...undo} onClose={close} />}</DialogButton>}
+      {plan.data?.allowed ? (
+        <DialogButton label="Undo">{(close) => <Preview group={group} onDone={onDone} onClose={close} />}</DialogButton>
+      ) : (
+        "That needs the permission to read the group and its topics."
+      )}
     </div>
   );
 }
 
-/** DeletedGroup offers an undo for a group that does not exist, if the cluster has saved its offsets. */
-export function DeletedGroup(props: UndoProps): VNode | null {
-  const params = { path: { group: props.group } };
-  const plan = useResource([props.group], (signal) => api.GET("/groups/{group}/undo-plan", { params, signal }), 0);
-  const change = plan.data?.changes[0];
-  return change ? <UndoNotice {...props} change={change} /> : null;
-}
+const nothingToOffer = ["NOTHING_TO_UNDO", "FEATURE_LEVEL_TOO_LOW", "PERMISSION_DENIED", "INVALID_FIELD"];
+const stalePlan = ["STALE_COMMIT", "PRECONDITION_FAILED"];
 
 /** Preview does not poll, so that the undo executes exactly the plan that the viewer has seen. */
 function Preview({ group, onDone, onClose }: UndoProps & { onClose: () => void }): VNode {
   const [id, setId] = useState<number>();
+  const [rejections, setRejections] = useState(0);
   const path = { group };
   const resource = useResource(
-    [group, id],
+    [group, id, rejections],
     (signal) => api.GET("/groups/{group}/undo-plan", { params: { path, query: { change_id: id } }, signal }),
     0,
   );
+  const undo = async (plan: UndoPreview): Promise<void> => {
+    const params = { path, query: { if_revision: plan.group_revision } };
+    const body = { change_id: plan.change_id, revision: plan.revision };
+    try {
+      await request((signal) => api.POST("/groups/{group}/undo", { params, body, signal }));
+    } catch (cause) {
+      if (!(cause instanceof ApiError) || !stalePlan.includes(cause.reason)) throw cause;
+      setId(plan.change_id); // The latest change is now another one than the viewer chose to undo.
+      setRejections(rejections + 1);
+      return;
+    }
+    onClose();
+    onDone();
+  };
   return (
     <Loaded resource={resource}>
       {(plan) => (
@@ -77,13 +100,13 @@ function Preview({ group, onDone, onClose }: UndoProps & { onClose: () => void }
           submitLabel="Restore the offsets"
           confirmName={group}
           onCancel={onClose}
-          onSubmit={async () => {
-            const body = { change_id: plan.change_id, revision: plan.revision };
-            await request((signal) => api.POST("/groups/{group}/undo", { params: { path }, body, signal }));
-            onClose();
-            onDone();
-          }}
+          onSubmit={() => undo(plan)}
         >
+          {rejections > 0 && (
+            <p class="notice bad" role="alert">
+              Nothing was undone, because the offsets had changed. This is the new plan.
+            </p>
+          )}
           {plan.members > 0 && (
             <p class="notice warning">
               The group has {plural(plan.members, "member")}. Stop its consumers before the undo.

@@ -36,6 +36,7 @@ type Change = MirrorResumption & MirrorPromotion;
 
 interface Props {
   mirror: string;
+  id?: string;
   change: keyof typeof changes;
   /** Offers to resume with a loss, which only a topic with a fault can need. */
   offerSkip?: boolean;
@@ -53,11 +54,12 @@ export function ChangeMirror(props: Props): VNode {
 }
 
 /** Steps first requests a dry run, and then repeats the same request without it. */
-function Steps({ mirror, change, offerSkip, onDone, onClose }: Props & { onClose: () => void }): VNode {
+function Steps({ mirror, id, change, offerSkip, onDone, onClose }: Props & { onClose: () => void }): VNode {
   const { label, effect } = changes[change];
   const [plan, setPlan] = useState<MirrorEffect & { body: Change }>();
+  const params = { path: { mirror }, query: { if_id: id } };
   const send = (body: Change): Promise<MirrorEffect> =>
-    request((signal) => api.POST(`/mirrors/{mirror}/${change}`, { params: { path: { mirror } }, body, signal }));
+    request((signal) => api.POST(`/mirrors/{mirror}/${change}`, { params, body, signal }));
 
   if (!plan) {
     const preview = async (values: Values): Promise<void> => {

@@ -81,9 +81,9 @@ function Actions({ mirror: m, onDone }: { mirror: Mirror; onDone: () => void }):
   const paused = m.state === "paused" ? "The mirror is paused." : undefined;
   return (
     <>
-      <ChangeMirror mirror={m.name} change="pause" onDone={onDone} />
-      <ChangeMirror mirror={m.name} change="resume" offerSkip={m.stopped_topics > 0} onDone={onDone} />
-      <ChangeMirror mirror={m.name} change="promote" disabled={paused} onDone={onDone} />
+      <ChangeMirror mirror={m.name} id={m.id} change="pause" onDone={onDone} />
+      <ChangeMirror mirror={m.name} id={m.id} change="resume" offerSkip={m.stopped_topics > 0} onDone={onDone} />
+      <ChangeMirror mirror={m.name} id={m.id} change="promote" disabled={paused} onDone={onDone} />
     </>
   );
 }

@@ -159,7 +159,7 @@ function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode
 }
 
 function CordonAction({ node, last, onChange }: { node: Node; last: boolean; onChange: () => void }): VNode {
-  const params = { path: { node: node.id } };
+  const params = { path: { node: node.id }, query: { if_id: node.membership_id } };
   const label = node.cordoned ? "Uncordon" : "Cordon";
   const path = node.cordoned ? "/cluster/nodes/{node}/uncordon" : "/cluster/nodes/{node}/cordon";
   return (
@@ -183,7 +183,7 @@ function CordonAction({ node, last, onChange }: { node: Node; last: boolean; onC
 }
 
 function DrainAction({ node, onChange }: { node: Node; onChange: () => void }): VNode {
-  const params = { path: { node: node.id } };
+  const params = { path: { node: node.id }, query: { if_id: node.membership_id } };
   if (node.state === "active") {
     return (
       <Action

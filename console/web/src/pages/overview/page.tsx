@@ -10,9 +10,9 @@ import { Text } from "../../components/text";
 import { bytes, count, duration, recent, sentence, unknown } from "../../format";
 import { href } from "../../router";
 import { useCan } from "../../session";
+import { RecentEvents } from "../events";
 import { GroupTable } from "../groups/list";
 import { MirrorProblems } from "../mirrors/list";
-import { Events } from "./events";
 import { fitnessOf, LeadershipLimits } from "./fitness";
 import { isUp, Nodes } from "./nodes";
 
@@ -35,7 +35,6 @@ export function OverviewPage(): VNode {
 
 function Overview(): VNode {
   const cluster = useResource([], (signal) => api.GET("/cluster", { signal }));
-  const events = useResource([], (signal) => api.GET("/cluster/events", { params: { query: { limit: 30 } }, signal }));
   const groups = useResource([], (signal) =>
     api.GET("/groups", { params: { query: { sort: "lag", limit: 5 } }, signal }),
   );
@@ -68,7 +67,7 @@ function Overview(): VNode {
                   </Card>
                 )}
               </div>
-              <Events resource={events} />
+              <RecentEvents />
             </div>
           )}
         </>

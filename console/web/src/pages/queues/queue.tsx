@@ -11,6 +11,7 @@ import { href, navigate } from "../../router";
 import { lagTime } from "../groups/badges";
 import { Configs } from "./configs";
 import { Drops, totalDrops } from "./drops";
+import { queueParams } from "./identity";
 import { DeadLetters } from "./letters";
 import { Overview, Problems } from "./overview";
 import { Redrive } from "./redrive";
@@ -30,6 +31,7 @@ export function QueuePage(props: { name: string; tab?: string; query: URLSearchP
     <Page
       title={name}
       parents={[{ label: "Queues", href: href(["queues"]) }]}
+      reloading={queue.reloading}
       actions={
         <>
           {q?.actions.includes("redrive") && <Redrive queue={q} onDone={queue.reload} />}
@@ -38,7 +40,7 @@ export function QueuePage(props: { name: string; tab?: string; query: URLSearchP
             <Action
               label="Delete queue"
               confirmName={name}
-              run={() => request((signal) => api.DELETE("/queues/{queue}", { params, signal }))}
+              run={() => request((signal) => api.DELETE("/queues/{queue}", { params: queueParams(q), signal }))}
               onDone={() => navigate(href(["queues"]), "replace")}
             >
               <p>

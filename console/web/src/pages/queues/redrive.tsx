@@ -4,6 +4,7 @@ import { api, request } from "../../api/client";
 import type { Queue, RedriveResult } from "../../api/schema";
 import { ActionForm, DialogButton, focusOnMount } from "../../components/dialog";
 import { plural } from "../../format";
+import { queueParams } from "./identity";
 
 export function Redrive({ queue, onDone }: { queue: Queue; onDone: () => void }): VNode {
   return (
@@ -35,7 +36,7 @@ function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; 
   const [skip, setSkip] = useState(false);
   const [incomplete, setIncomplete] = useState(false);
   const run = async (): Promise<void> => {
-    const params = { path: { queue: queue.name } };
+    const params = queueParams(queue);
     let sum: RedriveResult = total ?? { requeued: 0, skipped: 0, deleted: 0, copied: 0 };
     do {
       const body = { cursor: sum.next_cursor, skip_undeliverable: skip, allow_incomplete: incomplete };

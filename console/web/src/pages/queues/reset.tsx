@@ -9,6 +9,7 @@ import { Text } from "../../components/text";
 import { count, plural } from "../../format";
 import { targets } from "../groups/reset";
 import { OffsetInput, TimeInput } from "../records/toolbar";
+import { queueParams } from "./identity";
 
 function effect({ from, to }: QueueMove): string {
   const moved = BigInt(to) - BigInt(from);
@@ -37,7 +38,7 @@ function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; 
   const [to, setTo] = useState<keyof typeof targets>("start");
   const [plan, setPlan] = useState<QueueReset & { body: QueueResetRequest }>();
   const reset = (body: QueueResetRequest): Promise<QueueReset> =>
-    request((signal) => api.POST("/queues/{queue}/reset", { params: { path: { queue: queue.name } }, body, signal }));
+    request((signal) => api.POST("/queues/{queue}/reset", { params: queueParams(queue), body, signal }));
   const members = queue.members.length > 0 && (
     <p class="notice warning">
       The queue has {plural(queue.members.length, "member")}. Stop its Kafka consumers before you apply a reset.

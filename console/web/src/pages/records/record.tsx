@@ -4,6 +4,8 @@ import { useResource } from "../../api/resource";
 import { Page } from "../../components/layout";
 import { Loaded } from "../../components/states";
 import { href } from "../../router";
+import { DeletedTopic } from "../topics/deleted";
+import { ShownTopic } from "../topics/identity";
 import { RecordDetail } from "./detail";
 import { UncommittedNotice } from "./list";
 import { parseReading, readingParams } from "./selection";
@@ -45,9 +47,14 @@ export function RecordPage({ topic, partition, offset, query }: Props): VNode {
     >
       <ReadingOptions reading={reading} />
       <UncommittedNotice reading={reading} />
+      {record.error?.reason === "TOPIC_NOT_FOUND" && <DeletedTopic name={topic} />}
       <div class="card">
         <Loaded resource={record}>
-          {(r) => <RecordDetail topic={topic} reading={reading} writable={writable} record={r} />}
+          {(r) => (
+            <ShownTopic.Provider value={described.data}>
+              <RecordDetail topic={topic} reading={reading} writable={writable} record={r} />
+            </ShownTopic.Provider>
+          )}
         </Loaded>
       </div>
     </Page>

@@ -1,11 +1,12 @@
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useContext, useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import type { Record as LogRecord } from "../../api/schema";
 import { keyOf, valueOf } from "../../bytes";
 import { Action } from "../../components/dialog";
 import { Checkbox, Input, NumberInput, TextArea, type Values } from "../../components/form";
 import { plural } from "../../format";
+import { ShownTopic } from "../topics/identity";
 import { PartInput, readPart } from "./part";
 import { recordHref, type Reading } from "./selection";
 
@@ -22,6 +23,7 @@ interface Props {
 
 export function WriteRecord({ topic, original, reading, disabled, onDone }: Props): VNode {
   const [written, setWritten] = useState<{ topic: string; partition: number; offset: string }>();
+  const shown = useContext(ShownTopic);
   const oldKey = original && { field: keyOf(original), decoded: original.key_decoded };
   const oldValue = original && { field: valueOf(original), decoded: original.value_decoded };
   const oldHeaders = original?.headers ?? [];
@@ -51,6 +53,7 @@ export function WriteRecord({ topic, original, reading, disabled, onDone }: Prop
       value_version: value.version,
       value_message: value.message,
       avro_bytes: reading?.avro_bytes,
+      if_id: target === shown?.name ? shown.uuid : undefined,
     };
     const params = { path: { topic: target }, query };
     const { records } = await request((signal) =>

@@ -43,10 +43,13 @@ export function NewVersion({ subject, onDone }: { subject: SubjectDetails; onDon
 
 function FromLatest(props: { subject: SubjectDetails; mayRegister: boolean; onClose: () => void }): VNode {
   const { subject, ...rest } = props;
-  // A version that someone else registers meanwhile must not replace what the viewer has typed.
-  const [params] = useState({ query: { subject: subject.subject, version: subject.latest.version } });
+  const params = { query: { subject: subject.subject, version: subject.latest.version } };
   const latest = useResource([params], (signal) => api.GET("/subjects/versions", { params, signal }), 0);
-  return <Loaded resource={latest}>{(v) => <SchemaForm subject={subject.subject} latest={v} {...rest} />}</Loaded>;
+  return (
+    <Loaded resource={latest}>
+      {(v) => <SchemaForm subject={subject.subject} revision={subject.revision} latest={v} {...rest} />}
+    </Loaded>
+  );
 }
 
 function parseReferences(values: Values): NewSchema["references"] {
@@ -60,12 +63,13 @@ function parseReferences(values: Values): NewSchema["references"] {
 interface FormProps {
   /** The form asks for a subject if it gets none. */
   subject?: string;
+  revision?: string;
   latest?: VersionDetails;
   mayRegister: boolean;
   onClose: () => void;
 }
 
-function SchemaForm({ subject, latest, mayRegister, onClose }: FormProps): VNode {
+function SchemaForm({ subject, revision, latest, mayRegister, onClose }: FormProps): VNode {
   const [type, setType] = useState(latest?.type ?? "AVRO");
   const [initial] = useState(() => (latest && latest.schema.length <= maxEditedLength ? formatSchema(latest) : ""));
   const [verdict, setVerdict] = useState<SchemaVerdict>();
@@ -83,7 +87,10 @@ function SchemaForm({ subject, latest, mayRegister, onClose }: FormProps): VNode
       return;
     }
     try {
-      const { version, existed } = await request((signal) => api.POST("/subjects/versions", { params, body, signal }));
+      const query = { ...params.query, if_revision: revision };
+      const { version, existed } = await request((signal) =>
+        api.POST("/subjects/versions", { params: { query }, body, signal }),
+      );
       if (existed) {
         setVerdict({ compatible: true, problems: [], registered_version: version });
         return;

@@ -23,6 +23,7 @@ export function SubjectPage({ name, query }: { name: string; query: URLSearchPar
     <Page
       title={name || "Subject"}
       parents={[{ label: "Schemas", href: href(["schemas"]) }]}
+      reloading={subject.reloading}
       badge={s?.deleted && <Badge tone="warning">deleted</Badge>}
       actions={
         s && (
@@ -32,7 +33,7 @@ export function SubjectPage({ name, query }: { name: string; query: URLSearchPar
                 {(close) => <LevelForm subject={s} onClose={close} onDone={subject.reload} />}
               </DialogButton>
             )}
-            {s.actions.includes("delete") && !s.deleted && <Delete subject={s.subject} onDone={subject.reload} />}
+            {s.actions.includes("delete") && !s.deleted && <Delete details={s} onDone={subject.reload} />}
             <NewVersion subject={s} onDone={subject.reload} />
           </>
         )
@@ -51,7 +52,7 @@ export function SubjectPage({ name, query }: { name: string; query: URLSearchPar
 function LevelForm(props: { subject: SubjectDetails; onClose: () => void; onDone: () => void }): VNode {
   const [compatibility, setLevel] = useState(props.subject.compatibility);
   const save = async (): Promise<void> => {
-    const params = { query: { subject: props.subject.subject } };
+    const params = { query: { subject: props.subject.subject, if_revision: props.subject.revision } };
     await request((signal) => api.PATCH("/subjects", { params, body: { compatibility }, signal }));
     props.onClose();
     props.onDone();
@@ -71,8 +72,13 @@ function LevelForm(props: { subject: SubjectDetails; onClose: () => void; onDone
 }
 
 /** Delete soft-deletes a version, or the subject if it gets none. */
-function Delete({ subject, version, onDone }: { subject: string; version?: number; onDone: () => void }): VNode {
-  const params = { query: { subject, version } };
+function Delete(props: { details: SubjectDetails; version?: number; onDone: () => void }): VNode {
+  const {
+    details: { subject, revision },
+    version,
+    onDone,
+  } = props;
+  const params = { query: { subject, version, if_revision: revision } };
   return (
     <Action
       label={version ? "Delete" : "Delete subject"}
@@ -126,7 +132,7 @@ function Content(props: { subject: SubjectDetails; query: URLSearchParams; onCha
             <div class="actions">
               {version.data && !compared && <Copy version={version.data} />}
               {s.actions.includes("delete") && !compared && deleted === false && (
-                <Delete subject={s.subject} version={number} onDone={onChange} />
+                <Delete details={s} version={number} onDone={onChange} />
               )}
               {changes.version && (
                 <div class="segmented">

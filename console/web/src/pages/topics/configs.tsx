@@ -6,6 +6,7 @@ import { configColumns } from "../../components/configs";
 import { Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { readOnlyReason } from "../mirrors/states";
+import { topicParams } from "./identity";
 
 /** Configs that are set come first. Those that are only stored for Kafka's tools come last, and are hidden at first. */
 function rank(c: TopicConfig): number {
@@ -15,9 +16,12 @@ function rank(c: TopicConfig): number {
 
 export function Configs({ topic, onChange }: { topic: Topic; onChange: () => void }): VNode {
   const params = { path: { topic: topic.name } };
-  const configs = useResource([params], (signal) => api.GET("/topics/{topic}/configs", { params, signal }));
+  const configs = useResource([params, topic.protected], (signal) =>
+    api.GET("/topics/{topic}/configs", { params, signal }),
+  );
   const columns = configColumns(topic.actions, {
-    save: (body) => request((signal) => api.PATCH("/topics/{topic}/configs", { params, body, signal })),
+    save: (body) =>
+      request((signal) => api.PATCH("/topics/{topic}/configs", { params: topicParams(topic), body, signal })),
     onDone: () => {
       configs.reload();
       onChange();
@@ -26,7 +30,7 @@ export function Configs({ topic, onChange }: { topic: Topic; onChange: () => voi
     confirmName: topic.name,
   });
   return (
-    <div class="card">
+    <div class="card configs">
       <Loaded resource={configs}>
         {(list) => (
           <Table

@@ -8,20 +8,26 @@ import { duration } from "../../format";
 import { href, navigate } from "../../router";
 import { useCan } from "../../session";
 import { RecentUsers } from "./clients";
+import { topicParams } from "./identity";
 
 export function DeleteTopic({ topic }: { topic: Topic }): VNode {
-  const params = { path: { topic: topic.name } };
-  const remove = (permanent: boolean, id: string): Promise<unknown> =>
-    permanent
-      ? request((signal) => api.POST("/topics/{topic}/delete-permanently", { params, body: { id }, signal }))
-      : request((signal) => api.DELETE("/topics/{topic}", { params, signal }));
+  const params = topicParams(topic);
+  const remove = async (permanent: boolean): Promise<void> => {
+    const [path, body] = [params.path, { id: topic.uuid }];
+    await request((signal) =>
+      permanent
+        ? api.POST("/topics/{topic}/delete-permanently", { params: { path }, body, signal })
+        : api.DELETE("/topics/{topic}", { params, signal }),
+    );
+    const restorable = !permanent && topic.undelete_window_ms > 0;
+    navigate(href(["topics"], { deleted: restorable ? topic.name : undefined }), "replace");
+  };
   return (
     <Action
       label="Delete topic"
       confirmName={topic.name}
-      disabled={topic.protected ? "The topic is protected by the config deletion.protection.enable." : undefined}
-      run={(values) => remove(values.checked("permanent"), values.text("uuid"))}
-      onDone={() => navigate(href(["topics"]), "replace")}
+      disabled={topic.protected ? "Remove the protection of the topic first." : undefined}
+      run={(values) => remove(values.checked("permanent"))}
     >
       <Consequences topic={topic} />
     </Action>
@@ -30,8 +36,6 @@ export function DeleteTopic({ topic }: { topic: Topic }): VNode {
 
 function Consequences({ topic }: { topic: Topic }): VNode {
   const [skipWindow, setSkipWindow] = useState(false);
-  // The page keeps polling, and a restore may replace the topic while the dialog is open.
-  const [uuid] = useState(topic.uuid);
   const isAdmin = useCan("alter_cluster");
   const hasWindow = topic.undelete_window_ms > 0;
   return (
@@ -51,7 +55,6 @@ function Consequences({ topic }: { topic: Topic }): VNode {
           The deletion is permanent, and cannot be undone.
         </p>
       )}
-      <input type="hidden" name="uuid" value={uuid} />
       {hasWindow && isAdmin && <Checkbox label="Delete it permanently" name="permanent" onChange={setSkipWindow} />}
     </>
   );

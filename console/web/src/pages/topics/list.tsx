@@ -12,12 +12,13 @@ import { Badge, Text } from "../../components/text";
 import { approximate, bytes, bytesPerSecond, count, money } from "../../format";
 import { href, navigate } from "../../router";
 import { useCan } from "../../session";
+import { DeletedTopic } from "./deleted";
 
 export function TopicBadges({ topic }: { topic: TopicSummary }): VNode {
   return (
     <>
       {topic.cleanup_policy.includes("compact") && <Badge tone="neutral">compacted</Badge>}{" "}
-      {topic.mirror && <Badge tone="neutral">mirrored</Badge>}
+      {topic.mirror && <Badge tone="neutral">mirrored</Badge>} {topic.protected && <Badge tone="good">protected</Badge>}
     </>
   );
 }
@@ -52,6 +53,7 @@ export function TopicsPage({ query }: { query: URLSearchParams }): VNode {
   const canCreate = useCan("create_topic");
   const canSeeTrash = useCan("describe_cluster");
   const none = topics.data?.total === 0 && search === "";
+  const deleted = query.get("deleted") ?? (canSeeTrash && topics.data?.total === 0 ? search.trim() : "");
   return (
     <Page
       title="Topics"
@@ -67,6 +69,7 @@ export function TopicsPage({ query }: { query: URLSearchParams }): VNode {
         </>
       }
     >
+      {deleted && <DeletedTopic name={deleted} />}
       {none && canCreate ? (
         <Card title="There are no topics yet">
           <FirstSteps />

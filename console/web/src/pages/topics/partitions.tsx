@@ -12,6 +12,7 @@ import { bytes, count, plural, unknown } from "../../format";
 import { href } from "../../router";
 import { useCan } from "../../session";
 import { readOnlyReason } from "../mirrors/states";
+import { topicParams } from "./identity";
 import { PlacementActions } from "./placement";
 
 /** Committed reads end before trailing markers and aborted records, and before an open transaction. */
@@ -84,7 +85,7 @@ export function Partitions({
     columns.push({
       title: "Actions",
       kind: "actions",
-      cell: (p) => <PlacementActions topic={topic.name} partition={p} onChange={partitions.reload} />,
+      cell: (p) => <PlacementActions topic={topic} partition={p} onChange={partitions.reload} />,
     });
   }
   return (
@@ -99,7 +100,7 @@ export function Partitions({
             run={(values) =>
               request((signal) =>
                 api.PATCH("/topics/{topic}", {
-                  params: { path },
+                  params: topicParams(topic),
                   body: { partitions: values.number("count") },
                   signal,
                 }),

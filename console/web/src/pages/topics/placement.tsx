@@ -8,16 +8,18 @@ import { Select } from "../../components/form";
 import { Loaded } from "../../components/states";
 import { plural, visible } from "../../format";
 import { href, navigate } from "../../router";
+import type { TopicIdentity } from "./identity";
 
 interface Props {
-  topic: string;
+  topic: TopicIdentity;
   partition: Partition;
 }
 
 /** PlacementActions lets the viewer move a partition to another shard, and pin it there. */
 export function PlacementActions({ topic, partition: p, onChange }: Props & { onChange: () => void }): VNode {
   const verb = p.pinned ? "Unpin" : "Pin";
-  const body = { topic, partitions: [p.partition], pinned: !p.pinned };
+  const params = { query: { if_id: topic.uuid } };
+  const body = { topic: topic.name, partitions: [p.partition], pinned: !p.pinned };
   return (
     <>
       <DialogButton label="Move" title={`Move partition ${p.partition}`} look="quiet">
@@ -27,7 +29,7 @@ export function PlacementActions({ topic, partition: p, onChange }: Props & { on
         label={verb}
         title={`${verb} partition ${p.partition}`}
         look="quiet"
-        run={() => request((signal) => api.PATCH("/cluster/pins", { body, signal }))}
+        run={() => request((signal) => api.PATCH("/cluster/pins", { params, body, signal }))}
         onDone={onChange}
       >
         <p>
@@ -54,8 +56,9 @@ function MoveForm({ topic, partition: p, shards, onCancel }: Props & { shards: S
   const others = shards.filter((s) => s.state === "active" && s.shard !== p.shard);
   const [shard, setShard] = useState(String(others[0]?.shard ?? p.shard));
   const move = async (): Promise<void> => {
-    const body = { topic, partitions: [p.partition], shard: Number(shard) };
-    await request((signal) => api.POST("/cluster/moves", { body, signal }));
+    const params = { query: { if_id: topic.uuid } };
+    const body = { topic: topic.name, partitions: [p.partition], shard: Number(shard) };
+    await request((signal) => api.POST("/cluster/moves", { params, body, signal }));
     navigate(href(["balance"]));
   };
   if (others.length === 0) {

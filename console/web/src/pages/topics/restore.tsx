@@ -1,6 +1,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { api, ApiError, request } from "../../api/client";
+import { pageOutdated } from "../../api/resource";
 import type { DeletedTopic, RestoredTopic, TopicUndelete } from "../../api/schema";
 import { ActionForm, DialogButton, focusOnMount } from "../../components/dialog";
 import { Checkbox, Input, TextArea, type Values } from "../../components/form";
@@ -13,16 +14,16 @@ export function shortId(topic: { uuid: string }): string {
   return topic.uuid.slice(0, 8);
 }
 
-export function RestoreTopic({ topic }: { topic: DeletedTopic }): VNode {
+export function RestoreTopic({ topic, look }: { topic: DeletedTopic; look?: "quiet" }): VNode {
   return (
-    <DialogButton label="Restore" title={`Restore ${topic.name} (${shortId(topic)})`} look="quiet">
+    <DialogButton label="Restore" title={`Restore ${topic.name} (${shortId(topic)})`} look={look}>
       {(close) => <Steps topic={topic} onClose={close} />}
     </DialogButton>
   );
 }
 
-async function undelete(topic: DeletedTopic, options: TopicUndelete): Promise<RestoredTopic> {
-  const params = { path: { topic: topic.name } };
+async function undelete(topic: DeletedTopic, options: TopicUndelete, replacedId?: string): Promise<RestoredTopic> {
+  const params = { path: { topic: topic.name }, query: { if_id: replacedId } };
   const body = { ...options, id: topic.uuid };
   try {
     return await request((signal) => api.POST("/topics/{topic}/undelete", { params, body, signal }));
@@ -69,8 +70,11 @@ function Steps({ topic, onClose }: { topic: DeletedTopic; onClose: () => void })
   const destructive = plan.replaced !== undefined || plan.expiring_offsets > 0;
   const restore = async (): Promise<void> => {
     // A topic that has taken the name since the plan must not be replaced unseen.
-    const restored = await undelete(topic, { ...options, replace: plan.replaced !== undefined, confirm: destructive });
+    const planned = { ...options, replace: plan.replaced !== undefined, confirm: destructive };
+    const restored = await undelete(topic, planned, plan.replaced?.uuid);
+    onClose();
     navigate(href(["topics", restored.name]));
+    dispatchEvent(new Event(pageOutdated)); // The viewer may already have been on that page.
   };
   return (
     <ActionForm

@@ -1,14 +1,14 @@
 import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { api } from "../../api/client";
-import { useResource } from "../../api/resource";
+import { useResource, type Resource } from "../../api/resource";
 import type { Topic } from "../../api/schema";
 import { oneOf } from "../../components/form";
 import { Page, Stat, Stats, Tabs } from "../../components/layout";
 import { Empty, Incomplete, Loaded } from "../../components/states";
 import { Pager } from "../../components/table";
-import { Badge } from "../../components/text";
 import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
-import { href } from "../../router";
+import { href, navigate, withQuery } from "../../router";
 import { useCan, useRestricted } from "../../session";
 import { GroupTable } from "../groups/list";
 import { MirrorLink, readOnlyReason } from "../mirrors/states";
@@ -18,8 +18,11 @@ import { Blockers } from "../transactions/blockers";
 import { TopicClients } from "./clients";
 import { Configs } from "./configs";
 import { DeleteTopic } from "./delete";
+import { DeletedTopic } from "./deleted";
+import { ShownTopic } from "./identity";
 import { TopicBadges } from "./list";
 import { Partitions } from "./partitions";
+import { Protection } from "./protection";
 import { TopicSchemas } from "./schemas";
 import { Usage } from "./usage";
 
@@ -40,23 +43,61 @@ interface Props {
 
 export function TopicPage({ name, tab, query }: Props): VNode {
   const params = { path: { topic: name } };
-  const topic = useResource([name], (signal) => api.GET("/topics/{topic}", { params, signal }));
+  const latest = useResource([name], (signal) => api.GET("/topics/{topic}", { params, signal }));
+  const topic = useUnlessInDialog(latest);
+  const { data: t, reload } = topic;
+  const replaced = useReplacement(t);
   return (
     <Page
       title={name}
       parents={[{ label: "Topics", href: href(["topics"]) }]}
-      badge={
-        topic.data && (
-          <>
-            <TopicBadges topic={topic.data} /> {topic.data.protected && <Badge tone="good">protected</Badge>}
-          </>
-        )
+      badge={t && <TopicBadges topic={t} />}
+      actions={
+        <>
+          {t?.actions.includes("alter_configs") && <Protection topic={t} onDone={reload} />}
+          {t?.actions.includes("delete") && <DeleteTopic topic={t} />}
+        </>
       }
-      actions={topic.data?.actions.includes("delete") && <DeleteTopic topic={topic.data} />}
     >
-      <Loaded resource={topic}>{(t) => <Content topic={t} tab={tab} query={query} onChange={topic.reload} />}</Loaded>
+      {replaced && (
+        <p class="notice warning" role="status">
+          Another topic has taken this name since you opened the page, which now shows that topic.
+        </p>
+      )}
+      {(t ?? topic.error?.reason === "TOPIC_NOT_FOUND") && (
+        <DeletedTopic key={t?.incarnation} name={name} succeeded={t !== undefined} />
+      )}
+      <Loaded resource={topic}>
+        {(t) => (
+          <ShownTopic.Provider key={t.incarnation} value={t}>
+            <Content topic={t} tab={tab} query={query} onChange={reload} />
+          </ShownTopic.Provider>
+        )}
+      </Loaded>
     </Page>
   );
+}
+
+/** useUnlessInDialog keeps a topic that is gone while a dialog is open, which would vanish as if it had succeeded. */
+function useUnlessInDialog(latest: Resource<Topic>): Resource<Topic> {
+  const [shown, setShown] = useState(latest.data);
+  if (shown && shown.incarnation !== latest.data?.incarnation && document.querySelector("dialog[open]")) {
+    return { ...latest, data: shown, error: undefined };
+  }
+  if (shown !== latest.data) setShown(latest.data);
+  return latest;
+}
+
+/** useReplacement reports whether the page began with another topic, and then drops that topic's cursor. */
+function useReplacement(topic?: Topic): boolean {
+  const uuid = topic?.uuid;
+  const [first, setFirst] = useState(uuid);
+  if (first === undefined && uuid !== undefined) setFirst(uuid);
+  const replaced = first !== undefined && uuid !== undefined && uuid !== first;
+  useEffect(() => {
+    if (replaced) navigate(withQuery({ cursor: undefined }), "replace");
+  }, [replaced, uuid]);
+  return replaced;
 }
 
 function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; onChange: () => void }): VNode {

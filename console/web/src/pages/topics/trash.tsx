@@ -16,9 +16,15 @@ const columns: Column<DeletedTopic>[] = [
   {
     title: "Topic",
     cell: (t) => (
-      <span class="name">
-        <Text>{t.name}</Text>
-      </span>
+      <>
+        <span class="name">
+          <Text>{t.name}</Text>
+        </span>
+        <p class="muted small narrow-only">
+          <code>{shortId(t)}</code>, {bytes(t.size_bytes)}, deleted <Time ms={t.deleted_ms} /> by{" "}
+          <Text>{t.deleted_by}</Text>
+        </p>
+      </>
     ),
   },
   { title: "ID", secondary: true, cell: (t) => <code title={t.uuid}>{shortId(t)}</code> },
@@ -37,20 +43,25 @@ function describeWindow({ undelete_window_ms: ms }: DeletedTopicList): string {
 
 export function DeletedTopicsPage({ query }: { query: URLSearchParams }): VNode {
   const cursor = query.get("cursor") ?? undefined;
-  const params = { query: { cursor, limit: 50 } };
+  const name = query.get("name") ?? undefined;
+  const params = { query: { name, cursor, limit: 50 } };
   const trash = useResource([params], (signal) => api.GET("/deleted-topics", { params, signal }));
   const actions: Column<DeletedTopic> = {
     title: "Actions",
     kind: "actions",
     cell: (t) => (
       <>
-        <RestoreTopic topic={t} /> <DeletePermanently topic={t} onDone={trash.reload} />
+        <RestoreTopic topic={t} look="quiet" /> <DeletePermanently topic={t} onDone={trash.reload} />
       </>
     ),
   };
   const shown = useCan("alter_cluster") ? [...columns, actions] : columns;
   return (
-    <Page title="Deleted topics" parents={[{ label: "Topics", href: href(["topics"]) }]}>
+    <Page
+      title="Deleted topics"
+      parents={[{ label: "Topics", href: href(["topics"]) }]}
+      actions={name && <a href={href(["deleted-topics"])}>Show all names</a>}
+    >
       <div class="card">
         <Loaded resource={trash}>
           {(page) => (
@@ -59,7 +70,9 @@ export function DeletedTopicsPage({ query }: { query: URLSearchParams }): VNode 
                 <p class="notice warning">This node cannot reach the metadata leader, so the list may be outdated.</p>
               )}
               {page.total === 0 ? (
-                <Empty title="There are no deleted topics">{describeWindow(page)}</Empty>
+                <Empty title={`There are no deleted topics${name ? " of this name" : ""}`}>
+                  {describeWindow(page)}
+                </Empty>
               ) : (
                 <>
                   <p class="notice">{describeWindow(page)}</p>

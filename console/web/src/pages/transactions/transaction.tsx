@@ -1,5 +1,4 @@
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { TransactionDetails, TransactionEnd, TransactionGroup, TransactionPartition } from "../../api/schema";
@@ -81,8 +80,7 @@ export function TransactionPage({ id }: { id: string }): VNode {
 }
 
 function AbortForm(props: { transaction: TransactionDetails; onClose: () => void; onDone: () => void }): VNode {
-  // The page keeps polling behind the dialog. The request names the producer that the viewer has decided to fence.
-  const [{ id, producer_id, producer_epoch }] = useState(props.transaction);
+  const { id, producer_id, producer_epoch } = props.transaction;
   const abort = async (): Promise<void> => {
     await request((signal) => api.POST("/transactions/abort", { body: { id, producer_id, producer_epoch }, signal }));
     props.onClose();
