@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -93,6 +94,24 @@ func TestFromDoesNotMakeAGroupSkipRecords(t *testing.T) {
 
 	s.cluster.Trim("t", 0, 4)
 	require.Len(t, strings.Fields(s.ok("", "consume", "t", "--group", "g", "--from", "beginning")), 6, "deleted records are not skipped")
+}
+
+// A member can get a partition long after its start, when --from end would either skip records or repeat them.
+func TestMemberResumesWhereAnotherHasReadSinceItsStart(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("a\n", "produce", "t")
+	s.ok("", "consume", "t", "--group", "g")
+	var once sync.Once
+	s.node.Before = func(method string) error {
+		if method == "GroupHeartbeat" {
+			once.Do(func() {
+				s.ok("b\nc\n", "produce", "t")
+				s.ok("", "consume", "t", "--group", "g", "--partition", "0", "--max", "1")
+			})
+		}
+		return nil
+	}
+	require.Equal(t, "c\n", s.ok("", "consume", "t", "--group", "g", "--from", "end", "--follow", "--max", "1"))
 }
 
 func TestOnlyTheLastLineOfAnExportEndsIt(t *testing.T) {
