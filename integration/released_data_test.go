@@ -266,8 +266,12 @@ func changedFields(path string, before, now any, ignored []string) []string {
 	case map[string]any:
 		fields, _ := now.(map[string]any)
 		for name, v := range before {
+			value := fields[name]
+			if name == "lag" && value == nil { // Without a commit, the lag is unknown, and max_lag has the former figure.
+				value = fields["max_lag"]
+			}
 			if !slices.Contains(ignored, name) {
-				changed = append(changed, changedFields(path+"."+name, v, fields[name], ignored)...)
+				changed = append(changed, changedFields(path+"."+name, v, value, ignored)...)
 			}
 		}
 	case []any:

@@ -172,6 +172,7 @@ var healthySeries = []struct {
 	{"streamhouse_consumer_errors_total", `consumer_group="billing",error_type="data_loss",topic="orders"`, constant(0)},
 	{"streamhouse_consumer_lag", `consumer_group="billing",partition="0",topic="orders"`, consumerLag},
 	{"streamhouse_consumer_lag_seconds", `consumer_group="billing",partition="0",topic="orders"`, consumerLagSeconds},
+	{"streamhouse_consumer_first_commit_wait_seconds", `consumer_group="billing",topic="orders"`, constant(5)},
 	{"streamhouse_consumer_lag_omitted_series", `cause="unknown",unit="records"`, constant(0)},
 	{"streamhouse_consumer_committed_records_total", `consumer_group="billing",topic="orders"`, constant(0)},
 	{"streamhouse_consumer_rebalances_total", `consumer_group="billing"`, rebalances},

@@ -69,25 +69,25 @@ func TestScrapeWaitsOnceForAFrozenDisk(t *testing.T) {
 	})
 }
 
-// Lag is measured from the log start offset if nothing is committed or the committed offset is below it. The series is
-// removed when the topic is deleted.
+// Lag is unknown if nothing is committed, and is measured from the log start offset if the committed offset is below it.
+// The series is removed when the topic is deleted.
 func TestScrapedLag(t *testing.T) {
 	f := brokertest.NewCluster(t, true)
 	topic := f.Meta.CreateTopic(t, "t", 1, nil)
 	id := topic.PartitionIDs[0]
-	f.Store(t, id, "0", "1", "2", "3", "4")
 	progress := group.Progress{Group: "g", PartitionID: id, Committed: -1}
-	requireScraped(t, 5, f, progress)
+	requireScraped(t, 0, f, progress)
+	f.Store(t, id, "0", "1", "2", "3", "4")
+	requireScraped(t, -1, f, progress)
 	f.Upload(t, id, 3)
 	f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: &metav1.TrimPartition{PartitionId: id, LogStartOffset: 3}}})
-	requireScraped(t, 2, f, progress)
 	progress.Committed = 1
 	requireScraped(t, 2, f, progress)
 	f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{Name: "t", Uuid: topic.UUID[:]}}})
 	requireScraped(t, -1, f, progress)
 }
 
-// A group whose members have left also has lag in the partitions for which it never committed an offset.
+// A group whose members have left also reports the partitions for which it never committed an offset.
 func TestLagOfUncommittedPartitions(t *testing.T) {
 	f := brokertest.NewCluster(t, false)
 	ids := f.Meta.CreateTopic(t, "t", 3, nil).PartitionIDs

@@ -31,7 +31,7 @@ test("a consumer that has nothing to commit has an unknown lag, and a stuck one 
   await createTopic("quiet", records(500));
   await createTopic("poison", records(500));
   await consuming("", "tailer", "quiet", () =>
-    consuming("-X enable.auto.commit=false", "stuck", "poison", async () => {
+    consuming("-X enable.auto.offset.store=false", "stuck", "poison", async () => {
       await produce("poison", records(3));
       await visit(page, "groups/stuck");
       await expect.poll(() => partitions(page), { timeout: 150_000 }).toEqual([["at least 3", "Stalled"]]);

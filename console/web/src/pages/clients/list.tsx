@@ -43,8 +43,18 @@ function rate(title: string, sort: keyof typeof orders, cell: (c: Client) => str
 const columns: Column<Client>[] = [
   { title: "Client", sort: "name", cell: (c) => <ClientLink client={c} /> },
   { title: "Findings", sort: "findings", cell: (c) => <FindingBadges client={c} /> },
-  { title: "User", secondary: true, cell: (c) => <Text>{c.user}</Text> },
-  { title: "Hosts", secondary: true, cell: (c) => <Hosts client={c} /> },
+  {
+    title: "User and hosts",
+    secondary: true,
+    cell: (c) => (
+      <>
+        <Text>{c.user}</Text>
+        <div class="muted small">
+          <Hosts client={c} />
+        </div>
+      </>
+    ),
+  },
   rate("Conns", "connections", (c) => count(c.connections)),
   rate("New conns/s", "new_connections", (c) => approximate(c.rates.new_connections)),
   rate("Write", "write", (c) => bytesPerSecond(c.rates.written_bytes)),
