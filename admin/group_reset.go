@@ -13,7 +13,7 @@ type OffsetReset struct {
 	Group, Topic string
 	// Partitions is empty to select all partitions.
 	Partitions []int32
-	// To is the new position, unless Offset is set. An offset outside the log is clamped to the nearer end.
+	// To is the new position, unless Offset is set. An offset that retention has passed becomes the log start offset.
 	To     fetch.Position
 	Offset *int64
 }
@@ -37,6 +37,11 @@ func (a *Groups) PlanReset(ctx context.Context, r OffsetReset) (*ResetPlan, erro
 		return nil, err
 	}
 	plan := &ResetPlan{Plan: offsetreset.Between(r.Group, r.Topic, byPartition(committed), targets)}
+	if r.Offset != nil {
+		if err := plan.CheckReaches(*r.Offset); err != nil {
+			return nil, reason.New(reason.OffsetOutOfRange, "%s", err)
+		}
+	}
 	if g, err := a.groupState(ctx, r.Group); err == nil {
 		plan.Members = len(g.State.Members)
 	} else if reason.Of(err).Reason != reason.GroupNotFound {

@@ -17,13 +17,14 @@ import (
 	"github.com/streamhouse/streamhouse/internal/units"
 )
 
-// checkKeepsRecords rejects an unconfirmed change that can delete records, unless the topic is known to have none. It
-// does not matter whether any would expire immediately, because a retention of six minutes deletes them a little later.
+// checkKeepsRecords rejects an unconfirmed change that can delete records or split keys, unless the topic is known to have
+// none. It does not matter whether any would expire immediately, because a retention of six minutes deletes them soon.
 // The error describes the effect, so that it serves as the preview of the change.
 func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.AlterTopic) error {
 	view, next := a.meta.View(), t.WithConfigsOf(c)
 	changes := fsm.DestructiveChanges(t, next)
-	if len(changes) == 0 {
+	splitsKeys := int(c.GetPartitions()) > t.NumPartitions() && next.EffectiveConfig().Compacted
+	if len(changes) == 0 && !splitsKeys {
 		return nil
 	}
 	if err := view.CheckAlterable(t, c); err != nil { // A confirmation would not help.
@@ -38,6 +39,10 @@ func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.
 	if known && records+letters == 0 {
 		return nil
 	}
+	const split = "most keys would move to another partition, so compaction would never remove their old values"
+	if len(changes) == 0 {
+		return reason.New(reason.ConfirmationRequired, "adding partitions needs a confirmation, because topic %s has records, and %s", t.Name, split)
+	}
 	change, effect := "this change", "its records"
 	if a.auth.Allows(ctx, access.DescribeConfigs, access.Topic(t.Name)) {
 		phrases := make([]string, len(changes))
@@ -49,6 +54,9 @@ func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.
 	}
 	if letters > 0 {
 		effect += ", and its dead letters"
+	}
+	if splitsKeys {
+		effect += "; also, " + split
 	}
 	return reason.New(reason.ConfirmationRequired, "%s needs a confirmation, because topic %s can permanently lose %s", change, t.Name, effect)
 }

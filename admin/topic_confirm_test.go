@@ -48,6 +48,20 @@ func TestChangeThatCanDeleteRecordsNeedsAConfirmation(t *testing.T) {
 	}
 }
 
+func TestNewPartitionsOfACompactedTopicNeedAConfirmation(t *testing.T) {
+	f, _ := newLedgerFixture(t)
+	prices := f.Meta.CreateTopic(t, "prices", 1, map[string]string{fsm.ConfigCleanupPolicy: "compact"})
+	grow := func(c TopicChange, o TopicOptions) error {
+		return f.AlterTopics(t.Context(), []TopicChange{c}, o)[0].Err
+	}
+	require.NoError(t, grow(TopicChange{Name: "ledger", Partitions: 3}, TopicOptions{}))
+	require.NoError(t, grow(TopicChange{Name: "prices", Partitions: 2}, TopicOptions{}), "the topic is empty")
+	f.Store(t, prices.PartitionIDs[0], "a")
+	brokertest.RequireReason(t, reason.ConfirmationRequired, grow(TopicChange{Name: "prices", Partitions: 3}, TopicOptions{}))
+	require.NoError(t, grow(TopicChange{Name: "prices", Partitions: 3, Confirm: true}, TopicOptions{}))
+	require.NoError(t, grow(TopicChange{Name: "prices", Partitions: 4}, TopicOptions{KafkaRules: true}))
+}
+
 func TestOtherChangesNeedNoConfirmation(t *testing.T) {
 	f, _ := newLedgerFixture(t)
 	f.Meta.CreateTopic(t, "empty", 1, nil)

@@ -154,8 +154,9 @@ var positionWords = map[string]Position{
 //
 //   - "beginning" or "earliest", and "end" or "latest"
 //   - an offset such as 1200, or a negative count such as -10 for the last ten records of each partition
-//   - a time such as 2026-01-31, "2026-01-31 12:00", 2026-01-31T12:00:00Z, "today" or "yesterday" (the default time
-//     zone is now.Location())
+//   - a time such as 2026-01-31, "2026-01-31 12:00", 2026-01-31T12:00:00Z, "today" or "yesterday 22:00" (the default
+//     time zone is now.Location())
+//   - a time of day such as 22:00, which means the most recent such time
 //   - a duration before now, such as 90m, 7d or "1 hour ago"
 func ParsePosition(s string, now time.Time) (Position, error) {
 	text := strings.Join(strings.Fields(s), " ")
@@ -188,25 +189,28 @@ var (
 	errTimeOutOfRange = errors.New("date or time out of range")
 )
 
-// parseTime parses a date, a time of day (which refers to today), or both. It returns errTimeOutOfRange for a value
-// such as February 30.
+// parseTime parses a date, a time of day, or both. It returns errTimeOutOfRange for a value such as February 30.
 func parseTime(text string, now time.Time) (time.Time, error) {
-	midnight := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, now.Location())
-	switch strings.ToLower(text) {
-	case "today":
-		return midnight, nil
-	case "yesterday":
-		return midnight.AddDate(0, 0, -1), nil
+	date := func(days int) string {
+		return time.Date(now.Year(), now.Month(), now.Day()+days, 0, 0, 0, 0, time.UTC).Format(time.DateOnly)
 	}
-	text = strings.NewReplacer("UTC", "Z", "GMT", "Z").Replace(strings.ToUpper(text))
+	text = strings.NewReplacer("TODAY", date(0), "YESTERDAY", date(-1), " AT ", " ", "UTC", "Z", "GMT", "Z").Replace(strings.ToUpper(text))
 	text = strings.NewReplacer("/", "-", "T", " ", " Z", "Z", " +", "+", " -", "-").Replace(text)
-	if strings.Contains(text, ":") && !strings.Contains(text, " ") {
-		text = midnight.Format(time.DateOnly) + " " + text
+	if !strings.Contains(text, ":") || strings.Contains(text, " ") {
+		return parseDateTime(text, now.Location())
 	}
+	for days := 2; ; days-- { // The text may name a time zone whose date is ahead.
+		if t, err := parseDateTime(date(days)+" "+text, now.Location()); err != nil || !t.After(now) {
+			return t, err
+		}
+	}
+}
+
+func parseDateTime(text string, location *time.Location) (time.Time, error) {
 	resultErr := errTimeFormat
 	for _, layout := range []string{"2006-1-2", "2006-1-2 15:04", "2006-1-2 15:04:05"} {
 		for _, zone := range []string{"", "Z07:00", "Z0700", "Z07"} {
-			t, err := time.ParseInLocation(layout+zone, text, now.Location())
+			t, err := time.ParseInLocation(layout+zone, text, location)
 			if err == nil {
 				return t, nil
 			}

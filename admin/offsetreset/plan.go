@@ -4,6 +4,7 @@ package offsetreset
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -76,6 +77,17 @@ func (p *Plan) Restrict(partition int32) bool {
 	}
 	p.Moves = p.Moves[i : i+1]
 	return true
+}
+
+// CheckReaches returns an error if a plan for an offset stops at the end of a partition. Such an offset is more likely a
+// mistake than a wish to skip the whole backlog.
+func (p *Plan) CheckReaches(offset int64) error {
+	for _, m := range p.Moves {
+		if m.To < offset {
+			return fmt.Errorf("offset %d is beyond the end of partition %d of topic %q, which is %d", offset, m.Partition, p.Topic, m.To)
+		}
+	}
+	return nil
 }
 
 // ChangesOffsets reports whether any new offset differs from the committed one.

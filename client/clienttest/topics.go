@@ -117,8 +117,8 @@ func (t *topic) sizeBytes() (n int64) {
 	return n
 }
 
-// AlterTopic changes the settings of a topic and adds partitions. If the topic has records, a lower retention and the
-// start of compaction need a confirmation.
+// AlterTopic changes the settings of a topic and adds partitions. If the topic has records, a lower retention, the
+// start of compaction, and new partitions of a compacted topic need a confirmation.
 func (n *Node) AlterTopic(_ context.Context, r *streamhousev1.AlterTopicRequest) (*streamhousev1.AlterTopicResponse, error) {
 	if err := n.beginRequestAndLock("AlterTopic"); err != nil {
 		return nil, err
@@ -138,6 +138,10 @@ func (n *Node) AlterTopic(_ context.Context, r *streamhousev1.AlterTopicRequest)
 	if hasRecords && !r.GetConfirm() && deletesSooner(t.info.GetConfig(), config) {
 		return nil, Error(codes.FailedPrecondition, streamhousev1.ErrorReason_ERROR_REASON_CONFIRMATION_REQUIRED,
 			"this change needs a confirmation, because topic "+r.GetName()+" can permanently lose its records", nil)
+	}
+	if hasRecords && !r.GetConfirm() && int(r.GetPartitions()) > len(t.partitions) && strings.Contains(config["cleanup.policy"], "compact") {
+		return nil, Error(codes.FailedPrecondition, streamhousev1.ErrorReason_ERROR_REASON_CONFIRMATION_REQUIRED,
+			"adding partitions needs a confirmation, because the compacted topic "+r.GetName()+" has records", nil)
 	}
 	t.info.Config = config
 	n.c.growLocked(t, int(r.GetPartitions()))

@@ -140,7 +140,6 @@ other subjects, such as shared types.`,
 			if s, err := admin.Security(ctx); err == nil && s.Mode != "enforce" {
 				a.logf("the security mode is %s, so ACLs are not enforced; run \"streamhouse cluster security enforce\" to enforce them", s.Mode)
 			}
-			a.noteUnknownInRules(ctx, admin, acls, aclNames(acls)...)
 			return a.writeACLs(c.format, acls)
 		}),
 	}))
@@ -161,13 +160,10 @@ them exists.`,
 			if err != nil {
 				return err
 			}
-			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				removed, err := admin.RemoveACLs(ctx, acls...)
 				if err != nil {
 					return err
-				}
-				if removed < len(acls) {
-					a.noteUnknownInRules(ctx, admin, acls, aclNames(acls)...)
 				}
 				if removed == 0 {
 					return fmt.Errorf("no matching ACL found; see streamhouse acl list --user %s", shellQuote(acls[0].User))
@@ -192,7 +188,6 @@ func (a *app) aclList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			a.noteUnknownInRules(ctx, admin, nil, typedName{userKind, userName(user)})
 			return a.writeACLs(c.format, slices.DeleteFunc(acls, func(acl client.ACL) bool { return user != "" && acl.User != userName(user) && acl.User != "*" }))
 		}),
 	}

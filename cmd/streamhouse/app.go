@@ -36,15 +36,18 @@ type app struct {
 	dial func(ctx context.Context, addr string) (net.Conn, error)
 	// lookupTimeout is the constant of that name. Tests raise it, so that a slow machine still gives hints.
 	lookupTimeout time.Duration
-	// command and args are set when a command starts to run. Any earlier error is a usage error.
+	// command, args and rule are set when a command starts to run. Any earlier error is a usage error.
 	command *cobra.Command
 	args    []string
+	rule    rule
 	// logFormat and nodeID are set once the server's settings are loaded. errorLogged is set if the server has already
 	// logged the error that stopped it.
 	logFormat, nodeID string
 	errorLogged       bool
-	// stderrMu serializes lines written to stderr.
+	// stderrMu serializes lines written to stderr, and guards omissions.
 	stderrMu sync.Mutex
+	// omissions holds the texts of the calls of incomplete.
+	omissions []string
 }
 
 // run executes one command line and returns the exit code.
@@ -132,6 +135,7 @@ with SIGABRT, which shells report as 134.`,
 		a.schemaCommand(), a.mirrorCommand(), a.userCommand(), a.tokenCommand(), a.aclCommand(), a.quotaCommand(),
 		a.clientCommand(), a.clusterCommand(), a.healthCommand(), a.segmentCommand(), a.benchCommand(), a.versionCommand(), a.completionCommand(),
 	)
+	addRuleFlags(root)
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetHelpCommand(helpCommand(root))
 	addVersionFlag(root)
@@ -185,14 +189,6 @@ func (a *app) logf(format string, args ...any) {
 // newTable returns an empty table.
 func (a *app) newTable(titles ...string) *output.Rows {
 	return &output.Rows{Titles: titles, Style: a.style}
-}
-
-// runE adapts fn to cobra's RunE, and records that parsing of the command line has succeeded.
-func (a *app) runE(fn func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		a.command, a.args = cmd, args
-		return fn(cmd.Context(), cmd, args)
-	}
 }
 
 // parentCommand returns a command that only groups subcommands.

@@ -63,11 +63,11 @@ func TestColors(t *testing.T) {
 
 // The progress bar is redrawn in place and erased at the end.
 func TestTerminalProgress(t *testing.T) {
-	newShell(t, "t")
+	s := newShell(t, "t")
 	file := t.TempDir() + "/lines"
 	require.NoError(t, os.WriteFile(file, []byte(strings.Repeat("a line\n", 1000)), 0o600))
 	tty, screen := terminal(t)
-	require.Equal(t, exitOK, run(t.Context(), []string{"produce", "t", "--file", file}, strings.NewReader(""), tty, tty))
+	require.Equal(t, exitOK, run(t.Context(), []string{"produce", "t", "--file", file, "--addr", s.node.Addr()}, strings.NewReader(""), tty, tty))
 	line, err := screen.ReadString('\n')
 	require.NoError(t, err)
 	require.Contains(t, line, "\r\x1b[K[")

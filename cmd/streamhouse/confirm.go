@@ -30,13 +30,13 @@ func (c *connection) destructiveRunE(a *app, fn adminCommand) func(*cobra.Comman
 	})
 }
 
-// withConfirmedAdmin is like withDestructiveAdmin, and calls prompt if ask is set. The time that the user takes does
+// withConfirmedAdmin is like withAdmin, and calls prompt if ask is set. The time that the user takes does
 // not count toward --timeout, so prompt must use its context only for requests. One client serves all steps, so that
 // the change goes to the cluster that the prompt has named.
 func (c *connection) withConfirmedAdmin(
 	ctx context.Context, a *app, ask bool, prompt, fn func(context.Context, *client.Admin) error,
 ) error {
-	return c.withDestructiveAdmin(ctx, a, func(lookupCtx context.Context, admin *client.Admin) error {
+	return c.withAdmin(ctx, a, func(lookupCtx context.Context, admin *client.Admin) error {
 		if ask {
 			if err := prompt(lookupCtx, admin); err != nil {
 				return err

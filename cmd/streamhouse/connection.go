@@ -114,24 +114,26 @@ func socketPath(addr string) (string, bool) {
 	return strings.TrimPrefix(path, "//"), ok && portErr != nil
 }
 
-// withClient connects to the cluster and runs fn. If fn fails because a name on the command line does not exist, the
-// error gets a hint.
+// withClient connects to the cluster, applies the command's rules and runs fn. If fn fails because a name on the command
+// line does not exist, the error gets a hint.
 func (c *connection) withClient(ctx context.Context, a *app, requestTimeout time.Duration, fn func(*client.Client) error) error {
 	cl, err := c.openWithTimeout(a, requestTimeout)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = cl.Close() }() // all requests have completed
-	return a.withNameHints(ctx, client.NewAdmin(cl), fn(cl))
+	admin := client.NewAdmin(cl)
+	if err := a.applyRules(ctx, c, admin); err != nil {
+		return err
+	}
+	return a.withNameHints(ctx, admin, fn(cl))
 }
 
 // withAdmin connects to the cluster and runs fn with a context that expires after --timeout.
 func (c *connection) withAdmin(ctx context.Context, a *app, fn func(context.Context, *client.Admin) error) error {
-	return c.withClient(ctx, a, c.requestTimeout(), func(cl *client.Client) error {
-		ctx, cancel := context.WithTimeout(ctx, c.timeout)
-		defer cancel()
-		return fn(ctx, client.NewAdmin(cl))
-	})
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return c.withClient(ctx, a, c.requestTimeout(), func(cl *client.Client) error { return fn(ctx, client.NewAdmin(cl)) })
 }
 
 // adminCommand is the body of a command that only sends admin requests.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/internal/units"
 )
 
@@ -82,16 +81,4 @@ func numberFlag[T int | int32 | int64](f *pflag.FlagSet, p *T, name, short strin
 		}
 		return T(n), nil
 	}}, name, short, help)
-}
-
-// positionHelp describes the positions that --from, --until and --to accept.
-const positionHelp = `beginning, end, an offset, -N (the last N records of each partition), a time (2026-01-31, '2026-01-31 15:04' in local time, or 2026-01-31T12:00:00Z), or an age such as 1h`
-
-// parsePosition parses the value of a position flag.
-func parsePosition(flag, s string) (client.Position, error) {
-	at, err := client.ParsePosition(s, time.Now())
-	if err != nil {
-		return at, usagef("%s %w", flag, err)
-	}
-	return at, nil
 }

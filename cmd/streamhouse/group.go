@@ -257,13 +257,16 @@ func (a *app) writeGroup(g groupJSON) error {
 
 func (a *app) groupDelete() *cobra.Command {
 	remove := func(admin *client.Admin, ctx context.Context, name string) error {
+		if err := a.checkRestorable(ctx, admin, "the offsets of group "+groupNameText(name)); err != nil {
+			return err
+		}
 		if err := admin.DeleteGroup(ctx, name); err != nil {
 			return pointToQueue(ctx, admin, "delete", name, err)
 		}
 		a.noteUndo(ctx, admin, name, client.ActionDeleteGroup)
 		return nil
 	}
-	return a.deleteCommand(remove, &cobra.Command{
+	return a.deleteCommand(remove, "delete the group although the node has no undelete window", &cobra.Command{
 		Use:   "delete GROUP",
 		Short: "Delete an empty group and its committed offsets",
 		Long: `Delete a group and its committed offsets. The group must have no members, so stop its

@@ -52,7 +52,7 @@ Either all offsets are committed or none. --topic and --partition select a part 
 			if err := a.parseReset(ctx, &r); err != nil {
 				return err
 			}
-			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				return a.runReset(ctx, admin, c.format, &r)
 			})
 		}),
@@ -73,7 +73,7 @@ func (a *app) parseReset(ctx context.Context, r *groupResetRequest) (err error) 
 		if r.topic == "" || r.to == "" {
 			return usagef("--topic and --to are required")
 		}
-		r.position, err = parsePosition("--to", r.to)
+		r.position, err = a.parsePosition("--to", r.to)
 	case r.to != "" || r.fromFile != "" && r.fromGroup != "":
 		return usagef("use only one of --to, --from-file and --from-group")
 	case r.onePartition && r.topic == "":
@@ -104,12 +104,21 @@ func (a *app) readOffsetsFile(path, group string) ([]offsetreset.Target, error) 
 // plan returns one plan for each topic.
 func (r *groupResetRequest) plan(ctx context.Context, admin *client.Admin) ([]*offsetreset.Plan, error) {
 	if r.to != "" {
-		plan, err := offsetreset.NewPlan(ctx, admin, r.group, r.topic, r.position)
+		to := r.position
+		if _, ok := to.Offset(); ok { // An offset may be inside an open transaction.
+			to = to.With(client.ReadUncommitted)
+		}
+		plan, err := offsetreset.NewPlan(ctx, admin, r.group, r.topic, to)
 		if err != nil {
 			return nil, clienterr.StripAddress(err)
 		}
 		if r.onePartition && !plan.Restrict(r.partition) {
 			return nil, clienterr.NoPartition(r.topic, r.partition, len(plan.Moves))
+		}
+		if offset, ok := r.position.Offset(); ok {
+			if err := plan.CheckReaches(offset); err != nil {
+				return nil, fmt.Errorf("%w; select a partition with --partition, or skip all records with --to end", err)
+			}
 		}
 		return []*offsetreset.Plan{plan}, nil
 	}
@@ -142,13 +151,11 @@ func (a *app) runReset(ctx context.Context, admin *client.Admin, format output.F
 	if err != nil {
 		return err
 	}
-	noteNewGroup := a.checkNewGroup(ctx, admin, r.group, r.execute)
 	if r.execute {
 		if err := offsetreset.Execute(ctx, admin, r.group, plans); err != nil {
 			return err
 		}
 	}
-	defer noteNewGroup()
 	if err := a.writeReset(format, r, plans); err != nil {
 		return err
 	}

@@ -186,7 +186,7 @@ func TestGroupCommands(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(s.ok("", "group", "describe", "g", "-o", "json")), &g))
 	require.EqualValues(t, 2, g.Lag)
 
-	r := s.run("", "group", "reset", "g", "--topic", "t", "--to", "2")
+	r := s.run("", "group", "reset", "g", "--topic", "t", "--to", "-1")
 	require.Equal(t, s.clusterLine()+"nothing was changed; add --execute to apply this plan\n", r.stderr)
 	require.Contains(t, r.stdout, "t      0          -     0\nt      1          1     2\n")
 	require.EqualValues(t, 1, s.cluster.Offset("g", "t", 1))

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"regexp"
 	"time"
 
@@ -59,11 +58,8 @@ earlier change with --id.`,
   streamhouse group undo billing --execute
   streamhouse group undo billing --id 1 --execute       # also undoes the later changes`,
 		Args: exactArgs("GROUP"),
-		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			plan, err := admin.PlanGroupUndo(ctx, args[0], id)
-			if errors.Is(err, client.ErrNothingToUndo) && id == 0 {
-				a.noteIfMissing(ctx, admin, groupKind, args[0], "does not exist")
-			}
 			if err == nil && execute {
 				plan, err = admin.UndoGroup(ctx, plan)
 			}

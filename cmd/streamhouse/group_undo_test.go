@@ -109,9 +109,3 @@ func TestGroupResetOnAnOlderNode(t *testing.T) {
 	require.Equal(t, s.clusterLine()+"reset 1 offset of group g\n", r.stderr)
 	s.requireOffsets("g", 4, 1)
 }
-
-func TestGroupUndoSuggestsAName(t *testing.T) {
-	s := newShell(t)
-	s.addPayroll()
-	s.requireNotes(exitFailed, "group undo payrol", `group "payrol" does not exist; did you mean payroll?`)
-}

@@ -104,7 +104,7 @@ func TestTopicCommandsNameTheMirror(t *testing.T) {
 	s := newMirrorShell(t)
 	require.Equal(t, exitOK, s.mirror("promote old --topics logs --force --yes").code)
 	require.Regexp(t, `MIRROR +SIZE\nlogs .* - +0 B\norders .* old +0 B\n`, s.ok("", "topic", "list"))
-	require.Contains(t, s.ok("", "topic", "describe", "orders"), "\nMirror old copies this topic")
-	require.Contains(t, s.ok("", "topic", "describe", "orders", "-o", "json"), `"mirror": "old"`)
-	require.NotContains(t, s.ok("", "topic", "describe", "logs"), "Mirror")
+	require.Contains(t, s.ok("", "topic", "describe", "orders", "--partial"), "\nMirror old copies this topic")
+	require.Contains(t, s.ok("", "topic", "describe", "orders", "--partial", "-o", "json"), `"mirror": "old"`)
+	require.NotContains(t, s.ok("", "topic", "describe", "logs", "--partial"), "Mirror")
 }

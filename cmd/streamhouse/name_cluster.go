@@ -16,9 +16,6 @@ const clusterNameTimeout = 5 * time.Second
 // command that is destructive with certain flags, or that has no overall deadline, calls it directly. It sets
 // c.description for use in a prompt, such as "cluster prod at n1:50051". Later calls print nothing.
 func (a *app) nameCluster(ctx context.Context, c *connection, admin *client.Admin) error {
-	if c.profile != "" && c.target.profile == "" {
-		return usagef("--profile %s conflicts with $%s, so nothing was changed; unset the variable, or remove --profile", c.profile, envAddr)
-	}
 	if c.description != "" {
 		return nil
 	}

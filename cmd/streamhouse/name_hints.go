@@ -28,8 +28,11 @@ func argumentKind(cmd *cobra.Command) *nameKind {
 	_, rest, _ := strings.Cut(cmd.Use, " ")
 	placeholder, _, _ := strings.Cut(rest, " ")
 	noun := strings.ToLower(strings.Trim(placeholder, "[]"))
-	if noun == "name" {
+	switch noun {
+	case "name":
 		noun = cmd.Parent().Name()
+	case "scope":
+		noun = subjectKind.noun
 	}
 	for _, kind := range []*nameKind{topicKind, groupKind, queueKind, userKind, mirrorKind, subjectKind} {
 		if kind.noun == noun {
@@ -41,7 +44,7 @@ func argumentKind(cmd *cobra.Command) *nameKind {
 
 // flagKind returns the kind of the names in a flag such as --topic or --dead-letter-topic, or nil.
 func flagKind(flag string) *nameKind {
-	for _, kind := range []*nameKind{topicKind, groupKind, subjectKind} {
+	for _, kind := range []*nameKind{topicKind, groupKind, subjectKind, userKind} {
 		if flag == kind.noun || strings.HasSuffix(flag, "-"+kind.noun) {
 			return kind
 		}
@@ -53,6 +56,11 @@ func flagKind(flag string) *nameKind {
 func typedNames(cmd *cobra.Command, args []string) (names []typedName) {
 	add := func(kind *nameKind, values ...string) {
 		for _, name := range values {
+			if kind == userKind {
+				name = userName(name)
+			} else if cmd.Parent().Name() == "acl" && !cmd.Flags().Changed("literal") {
+				name = strings.TrimSpace(name)
+			}
 			if n := (typedName{kind, name}); kind != nil && name != "" && !slices.Contains(names, n) {
 				names = append(names, n)
 			}

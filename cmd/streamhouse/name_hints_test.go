@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -111,67 +110,88 @@ func TestErrorsPointToTheTrash(t *testing.T) {
 	})
 }
 
-func TestNotesOnGroupsAndTopics(t *testing.T) {
+// requireTypo requires a command line to fail because of a misspelling, before it changes anything.
+func (s *shell) requireTypo(line string, meant ...string) {
+	s.t.Helper()
+	r := s.run(orderV2, strings.Fields(line)...)
+	require.Equal(s.t, exitFailed, r.code, "%s: %s", line, r.stderr)
+	require.Empty(s.t, r.stdout, line)
+	require.Equal(s.t, len(meant), strings.Count(r.stderr, "add --new\n"), "%s: %s", line, r.stderr)
+	for _, name := range meant {
+		require.Contains(s.t, r.stderr, "\ndid you mean "+name+"?\n", line)
+	}
+}
+
+func TestMisspelledGroupsAreRejected(t *testing.T) {
 	s := newShell(t, "invoices-eu")
 	s.addPayroll()
+	for _, line := range []string{
+		"group reset payrol --topic invoices --to end", "group reset payrol --topic invoices --to end --execute -o json",
+		"consume invoices --group payrol",
+	} {
+		s.requireTypo(line, "payroll")
+	}
+	require.Equal(t, "payroll\n", s.ok("", "group", "list", "-o", "value"))
 	for _, step := range [][]string{
 		{"group reset payroll --topic invoices-eu --to end"},
-		{"group reset payrol --topic invoices --to end", `group "payrol" does not exist, so --execute would create it; did you mean payroll?`},
-		{"group reset payrol --topic invoices --to end --execute -o json", `group "payrol" did not exist, and was created; did you mean payroll?`},
+		{"group reset audit --topic invoices --to end", `group "audit" does not exist`},
+		{"group reset payroll-v2 --topic invoices --to end", `group "payroll-v2" does not exist`},
+		{"group reset payrolls --from-group payroll", `group "payrolls" does not exist`},
+		{"group reset payrol --topic invoices --to end --execute --new"},
 		{"group reset payrol --topic invoices --to end --execute"},
-		{"group reset audit --topic invoices --to end", `group "audit" does not exist, so --execute would create it`},
 		{"consume invoices --group payroll"},
-		{"consume invoices --group paroll", `group "paroll" does not exist yet, so it has no committed offsets; did you mean payroll?`},
-		{"queue alter mailer --remove-topic invoices-eu", `topic "invoices-eu" was not a topic of queue mailer; did you mean invoices?`},
-		{"queue alter mailer --add-topic invoices-eu"},
-		{"queue alter mailer --remove-topic invoices-eu"},
+		{"queue alter mailer --remove-topic invoices-eu", `topic "invoices-eu" is not a topic of queue mailer`},
 	} {
 		s.requireNotes(exitOK, step[0], step[1:]...)
 	}
-	require.Zero(t, s.cluster.Offset("payrol", "invoices", 0))
+	s.requireHints(map[string]string{"queue alter mailer --remove-topic invoces": "did you mean invoices?"})
 }
 
-func TestNotesOnRules(t *testing.T) {
+func TestMisspelledNamesInRulesAreRejected(t *testing.T) {
 	s := newRegistryShell(t)
 	s.addPayroll()
-	s.okLines("user create billing")
+	s.okLines("user create billing", "topic create orderz")
 	s.register("orders-value", orderV1)
 	const read, noUser = "acl add --operation read ", " does not exist, so only a certificate or a JWT can have that name"
-	const biling, invoces = `user "biling"` + noUser + "; did you mean billing?", `topic "invoces" does not exist; did you mean invoices?`
 	for _, step := range [][]string{
 		{read + "--user billing --topic invoices --group payroll,mailer --subject orders-value --transactional-id x --cluster"},
 		{read + "--user *,ANONYMOUS --topic *,invoce* --group pay*"},
-		{
-			"acl add --operation read,write --user User:biling --topic invoces --group payrol -o json",
-			biling, invoces, `group "payrol" does not exist; did you mean payroll?`,
-		},
-		{read + "--user biling --cluster", biling},
-		{read + "--user shipping --topic parcels", `user "shipping"` + noUser, `topic "parcels" does not exist`},
+		{read + "--user shipping --topic parcels", `topic "parcels" does not exist`, `user "shipping"` + noUser},
 		{"acl add --operation write --user shipping --topic parcels"},
-		{read + "--user shippin --cluster", `user "shippin"` + noUser + "; did you mean shipping?"},
-		{"quota set --user billing --requests 1"},
+		{read + "--user billings --cluster --new"},
+		{"acl remove --operation read --user billings --cluster"},
 		{"quota set --user shipping --requests 1"},
+		{"quota set --user Billing --requests 1 --new"},
+		{"quota set --user Billing --requests 0"},
 		{"quota set --default --requests 100000"},
-		{"quota set --user biling --requests 1", biling},
-		{"acl list"},
-		{"acl list --user billings", `user "billings"` + noUser + "; did you mean billing?"},
-		{"acl remove --operation read --user shippin --cluster"},
 		{"schema config orders-value"},
 		{"schema config :.staging:"},
-		{"schema config order-value --compatibility none", `subject "order-value" does not exist; did you mean orders-value?`},
 		{"schema mode payments-value", `subject "payments-value" does not exist`},
 	} {
 		s.requireNotes(exitOK, step[0], step[1:]...)
 	}
-	checked := s.run(orderV2, "schema", "check", "order-value", "-", "-o", "json")
-	require.Equal(t, "note: subject \"order-value\" does not exist; did you mean orders-value?\n", checked.stderr)
-	s.requireNotes(exitFailed, "acl remove --operation read --user billing --topic invoces", invoces)
+	state := func() string { return s.ok("", "acl", "list") + s.ok("", "quota", "list") + s.schema("list") }
+	before := state()
+	s.requireTypo("acl add --operation read,write --user User:biling --topic invoces --group payrol -o json", "billing", "invoices", "payroll")
+	for line, meant := range map[string]string{
+		read + "--user shippin --cluster": "shipping", read + "--user billing --topic parcel": "parcels",
+		read + "--user billing --group mailr": "mailer", "quota set --user biling --requests 1": "billing", "acl list --user biling": "billing",
+		"acl remove --operation read --user billing --topic invoices,invoces": "invoices",
+		"schema config order-value --compatibility none":                      "orders-value", "schema mode order-value --set readonly": "orders-value",
+		"schema check order-value -": "orders-value", "schema register order-value -": "orders-value",
+	} {
+		s.requireTypo(line, meant)
+	}
+	require.Equal(t, before, state())
+	s.register("orders-key", orderV1)
+	s.register("orderz-value", orderV1) // Its topic exists.
+	s.register("order-value", orderV1, "--new")
 }
 
 func TestHintsOmitWhatTheCallerMayNotDescribe(t *testing.T) {
 	s := newRegistryShell(t)
 	s.okLines("topic create public-prices", "topic create secret-plans", "acl add --user ANONYMOUS --operation alter --cluster",
-		"acl add --user ANONYMOUS --operation describe --topic public-*,secret-plan", "user create root --admin")
+		"acl add --user ANONYMOUS --operation describe --topic public-*,secret-plan --new", "user create root --admin")
 	_, err := s.meta.Propose(t.Context(), fsm.NewCommand(&metav1.ChangeAccess{Mode: "enforce"}))
 	require.NoError(t, err)
 
@@ -184,9 +204,9 @@ func TestHintsOmitWhatTheCallerMayNotDescribe(t *testing.T) {
 	}
 	s.before.Store(&denied)
 	s.requireHints(map[string]string{"txn list --topic public-price": "did you mean public-prices?", "txn list --topic secret-plan": ""})
-	s.requireNotes(exitOK, "acl add --user root --operation read --topic secret-plans,secret-plant,public-prices")
-	s.requireNotes(exitOK, "acl add --user root --operation read --topic public-price",
-		`topic "public-price" is not among those that you may describe; did you mean public-prices?`)
+	s.requireNotes(exitOK, "acl add --user root --operation read --topic secret-plans,secret-plant,public-prices --new")
+	s.requireNotes(exitOK, "acl add --user root --operation read --topic hidden")
+	s.requireTypo("acl add --user root --operation read --topic public-price", "public-prices")
 }
 
 func TestFailedLookupsChangeNothing(t *testing.T) {
@@ -222,17 +242,6 @@ func TestUnavailableLookupLeavesTimeForTheCommand(t *testing.T) {
 			require.Zero(t, s.cluster.Offset("g"+timeout, "invoices", 0))
 		}
 	})
-}
-
-func TestFailedResetDoesNotClaimANewGroup(t *testing.T) {
-	s := newShell(t, "invoices")
-	s.node.Before = func(method string) error {
-		if method == "ResetOffsets" {
-			return errors.New("broken")
-		}
-		return nil
-	}
-	s.requireNotes(exitFailed, "group reset payrol --topic invoices --to end --execute")
 }
 
 func TestSuggestionsAreFewAndEscaped(t *testing.T) {

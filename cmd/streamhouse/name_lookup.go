@@ -15,7 +15,7 @@ import (
 
 const (
 	// lookupTimeout limits all requests of one nameLookup together.
-	lookupTimeout = 2 * time.Second
+	lookupTimeout = 5 * time.Second
 	// maxSuggestions limits the names in a hint, because thousands of numbered topics can be equally close.
 	maxSuggestions = 3
 )
@@ -63,8 +63,8 @@ func describeSubject(ctx context.Context, admin *client.Admin, name string) erro
 	return err
 }
 
-// nameLookup queries the cluster about the names on a command line. Its results only lead to hints and notes, so it
-// ignores errors, and reports nothing about a name that it failed to check.
+// nameLookup queries the cluster about the names on a command line. It ignores errors, and reports nothing about a
+// name that it failed to check, because one shard without a leader must not stop the commands for all others.
 type nameLookup struct {
 	admin *client.Admin
 	lists map[*nameKind]nameList

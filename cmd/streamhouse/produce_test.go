@@ -154,7 +154,7 @@ func TestProduceIsInterrupted(t *testing.T) {
 	cancel()
 	require.Equal(t, exitInterrupted, <-done)
 	require.NoError(t, keyboard.Close())
-	require.Regexp(t, `(?s)^produced 1 record .*(1 record was|2 records were) not acknowledged.*interrupted\n$`, stderr.String())
+	require.Regexp(t, `(?s)\nproduced 1 record .*(1 record was|2 records were) not acknowledged.*interrupted\n$`, stderr.String())
 }
 
 func TestProduceFailsOver(t *testing.T) {

@@ -23,10 +23,9 @@ import (
 func (a *app) profileCommand() *cobra.Command {
 	return withAlias("profiles", parentCommand("profile", "Manage named connections to clusters",
 		`A profile holds the addresses of a cluster, and the TLS and token files for it. A command uses
-the profile that --profile or $STREAMHOUSE_PROFILE names, or else the current profile. Flags
-and environment variables override a profile. With --addr or $STREAMHOUSE_ADDR, the current
-profile does not apply at all. A destructive command fails if $STREAMHOUSE_ADDR would
-override the address of its --profile.
+the profile that --profile or $STREAMHOUSE_PROFILE names, or else the current profile. With
+--addr or $STREAMHOUSE_ADDR, the current profile does not apply. If a flag and a variable name
+different clusters, the flag wins. If the two variables do, the command fails.
 
 The profiles are stored in streamhouse/profiles.yaml in the user's configuration directory,
 which is ~/.config on Linux, or in the file that $STREAMHOUSE_PROFILES_FILE names.`,
@@ -163,10 +162,14 @@ $STREAMHOUSE_PROFILE instead.`,
 					return nil
 				}
 				p, err := f.Get(name)
-				if err == nil {
-					_, err = profileTarget(name, p, filepath.Dir(f.Path))
+				if err != nil {
+					return err
 				}
-				return err
+				t, err := profileTarget(name, p, filepath.Dir(f.Path))
+				if err != nil {
+					return err
+				}
+				return checkNotOverridden(t)
 			})
 			if err == nil {
 				a.logCurrentProfile(name)
@@ -185,6 +188,19 @@ func (a *app) logCurrentProfile(name string) {
 		a.logf("the current profile is %s", name)
 	}
 	a.warnOfOverrides(name)
+}
+
+// checkNotOverridden returns an error if the commands of this shell would go to another cluster than the profile's.
+func checkNotOverridden(t *target) error {
+	variable := envProfile
+	if name := os.Getenv(envProfile); name == "" || name == t.profile {
+		addrs, _ := parseAddrs(envAddr, os.Getenv(envAddr)) // No command connects to an invalid address.
+		if os.Getenv(envAddr) == "" || t.lists(addrs) {
+			return nil
+		}
+		variable = envAddr
+	}
+	return fmt.Errorf("$%s names another cluster than profile %s, and would take precedence; unset it first", variable, t.profile)
 }
 
 // warnOfOverrides names the variables that take precedence over the current profile.

@@ -83,7 +83,10 @@ func TestProfileTokenGoesOnlyToItsCluster(t *testing.T) {
 		{"STREAMHOUSE_PROFILE=a", "--addr $A", "a/ta", ""},
 		{"STREAMHOUSE_PROFILE=a", "--addr $B", "b/", "profile a is not used, because --addr names another address"},
 		{"STREAMHOUSE_PROFILE=a", "--addr $B,$B", "b/", "profile a is not used"},
-		{"STREAMHOUSE_ADDR=$B", "--profile a", "b/", "profile a is not used, because $STREAMHOUSE_ADDR names another address"},
+		{"STREAMHOUSE_ADDR=$B", "--profile a", "a/ta", "$STREAMHOUSE_ADDR and the credentials in the environment are not used"},
+		{"STREAMHOUSE_ADDR=$B STREAMHOUSE_TOKEN=env", "--profile a", "a/ta", "are not used"},
+		{"STREAMHOUSE_ADDR=$A STREAMHOUSE_PROFILE=a", "", "a/ta", ""},
+		{"STREAMHOUSE_ADDR=$B STREAMHOUSE_PROFILE=a", "--addr $A", "a/ta", ""},
 	} {
 		r := runLine(t, addrs.Replace(c.env+" topic list -o value "+c.flags))
 		require.Equal(t, c.want+"\n", r.stdout, "%v: %s", c, r.stderr)
@@ -179,7 +182,11 @@ func TestProfileCommands(t *testing.T) {
 	require.NoError(t, err)
 	t.Chdir(t.TempDir())
 	require.Contains(t, runLine(t, "profile show").stderr, "no profile is current")
-	require.Contains(t, ok("STREAMHOUSE_ADDR=a:1 profile use prod").stderr, "warning: $STREAMHOUSE_ADDR is set")
+	for _, variable := range []string{"STREAMHOUSE_ADDR=a:1", "STREAMHOUSE_PROFILE=local"} {
+		require.Contains(t, runLine(t, variable+" profile use prod").stderr, "names another cluster than profile prod")
+	}
+	require.Contains(t, runLine(t, "profile show").stderr, "no profile is current")
+	require.Contains(t, ok("STREAMHOUSE_TOKEN=t profile use prod").stderr, "warning: $STREAMHOUSE_TOKEN is set")
 	require.Equal(t, "prod/secret\n", ok("topic list -o value").stdout)
 	require.Regexp(t, `\nlocal +- +unix:`+dir+`/admin.sock\nprod +yes +127`, ok("profile list").stdout)
 	require.Regexp(t, `token-file +`+dir+`/p.token\n`, ok("profile show").stdout)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -72,7 +71,7 @@ must have no Kafka members, so stop those consumers first.`,
 		if to == "" {
 			return usagef("--to is required")
 		}
-		pos, err := parsePosition("--to", to)
+		pos, err := a.parsePosition("--to", to)
 		if err != nil {
 			return err
 		}
@@ -83,7 +82,7 @@ must have no Kafka members, so stop those consumers first.`,
 			}
 			reset.Partitions = []int32{partition}
 		}
-		return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+		return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 			results, err := admin.ResetQueue(ctx, args[0], reset)
 			if err != nil {
 				return err
@@ -98,7 +97,7 @@ must have no Kafka members, so stop those consumers first.`,
 			}
 			err = output.Write(a.stdout, c.format, j, rows, []string{groupNameText(j.Queue)})
 			if skipped > 0 {
-				a.logf("warning: this reset drops %s", output.Count(skipped, "unsettled record"))
+				a.logf("this reset drops %s", output.Count(skipped, "unsettled record"))
 			}
 			if execute {
 				a.logf("reset %s of queue %s", output.Count(len(results), "partition"), groupNameText(j.Queue))
@@ -117,69 +116,21 @@ must have no Kafka members, so stop those consumers first.`,
 
 func (a *app) queueDelete() *cobra.Command {
 	remove := func(admin *client.Admin, ctx context.Context, name string) error {
-		return a.reportingDrops(ctx, admin, name, nil, func() error { return admin.DeleteQueue(ctx, name) })
+		if err := a.checkQueueLosses(ctx, admin, name, nil); err != nil {
+			return err
+		}
+		return admin.DeleteQueue(ctx, name)
 	}
-	return a.deleteCommand(remove, &cobra.Command{
+	return a.deleteCommand(remove, "delete the queue although it has unsettled records or dead letters", &cobra.Command{
 		Use:   "delete QUEUE",
 		Short: "Delete a queue, but not its records",
 		Long: `Delete a queue with its configs and its progress. Its topics and dead letters remain, but
 retention no longer waits for its jobs or for a redrive, so old ones expire within a minute.
-The queue must have no Kafka members, so stop those consumers first.`,
+If the queue has unsettled records or waiting letters, the command only counts them and fails,
+until you add --execute. The queue must have no Kafka members, so stop those consumers first.`,
 		Example: `  streamhouse queue delete mailer`,
 		Args:    exactArgs("QUEUE"),
 	})
-}
-
-// reportingDrops makes a change that removes some topics from a queue, or all for nil, and says how many records it drops.
-func (a *app) reportingDrops(ctx context.Context, admin *client.Admin, name string, topics []string, change func() error) error {
-	describeCtx, cancel := context.WithTimeout(ctx, 2*adviceTimeout)
-	defer cancel()
-	q, err := admin.DescribeQueue(describeCtx, name)
-	unsettled, known := int64(0), err == nil
-	for _, p := range q.Partitions {
-		if topics == nil || slices.Contains(topics, p.Topic) {
-			unsettled, known = unsettled+p.Counts.Lag(), known && !p.Unavailable
-		}
-	}
-	described := err == nil
-	if err := change(); err != nil {
-		return err
-	}
-	for _, topic := range topics {
-		if described && !slices.Contains(q.Topics, topic) && !slices.Contains(q.DeletedTopics, topic) {
-			a.logf("%s", missingText(typedName{topicKind, topic}, "was not a topic of queue "+groupNameText(name), suggest(topic, q.Topics)))
-		}
-	}
-	switch {
-	case !known:
-		a.logf("warning: queue %s dropped an unknown number of unsettled records", groupNameText(name))
-	case unsettled > 0:
-		a.logf("warning: queue %s dropped %s", groupNameText(name), output.Count(unsettled, "unsettled record"))
-	}
-	if described && q.DeadLetterTopic != "" {
-		a.reportLostLetters(ctx, admin, name, q.DeadLetters, topics == nil)
-	}
-	return nil
-}
-
-// reportLostLetters says how many dead letters no longer wait after the deletion of a queue, or of some of its topics.
-// before is their earlier number, or nil if that is unknown.
-func (a *app) reportLostLetters(ctx context.Context, admin *client.Admin, name string, before *int64, deleted bool) {
-	after := new(int64(0))
-	if !deleted && before != nil && *before > 0 {
-		ctx, cancel := context.WithTimeout(ctx, 2*adviceTimeout)
-		defer cancel()
-		q, err := admin.DescribeQueue(ctx, name)
-		if err != nil || len(q.Topics) > 0 || q.DeadLetters != nil { // A queue without topics has no automatic letters.
-			after = q.DeadLetters
-		}
-	}
-	const format = "warning: queue %s no longer keeps %s for a redrive, so retention applies"
-	if before == nil || after == nil {
-		a.logf(format, groupNameText(name), "an unknown number of dead letters")
-	} else if *before > *after {
-		a.logf(format, groupNameText(name), output.Count(*before-*after, "dead letter"))
-	}
 }
 
 func (a *app) queueRedrive() *cobra.Command {
@@ -207,11 +158,6 @@ lacks its headers, waits until you pass --allow-incomplete.`,
   streamhouse queue redrive mailer --skip-undeliverable`,
 		Args: exactArgs("QUEUE"),
 		RunE: c.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
-			if opts.SkipUndeliverable {
-				if err := a.nameCluster(ctx, &c, admin); err != nil {
-					return err
-				}
-			}
 			r, err := admin.RedriveQueueWith(ctx, args[0], opts)
 			if err != nil {
 				if r == (client.RedriveResult{}) {
@@ -225,7 +171,7 @@ lacks its headers, waits until you pass --allow-incomplete.`,
 			if problem := undeliveredError(r); !opts.SkipUndeliverable {
 				err = errors.Join(err, problem)
 			} else if problem != nil {
-				a.logf("warning: %v", problem)
+				a.logf("%v", problem)
 			}
 			rows := a.newTable("REQUEUED", "SKIPPED", "DELETED", "COPIED")
 			rows.Add(r.Requeued, r.Skipped, r.Deleted, r.Copied)

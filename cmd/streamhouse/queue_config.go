@@ -161,7 +161,10 @@ func (a *app) queueAlter() *cobra.Command {
 --delays and --order-by-key affect only the records that the queue has not read yet.
 
 --dead-letter-topic also sets errors.deadletterqueue.copy.record.enable=true, unless the
-queue or the command line already sets that config.`,
+queue or the command line already sets that config.
+
+Removing a topic can lose unsettled records and dead letters, and so can a config that stops
+keeping them. If there are any, the command only counts them and fails, until you add --execute.`,
 		Example: `  streamhouse queue alter mailer --max-deliveries 10 --max-backoff 1h
   streamhouse queue alter mailer --order-by-key=false --unset-config share.retry.backoff.ms
   streamhouse queue alter mailer --add-topic newsletters --from latest`,
@@ -171,6 +174,7 @@ queue or the command line already sets that config.`,
 	cmd.Flags().StringArrayVar(&change.Unset, "unset-config", nil, "`KEY` of a config to reset to its default; can be repeated")
 	cmd.Flags().StringSliceVar(&change.AddTopics, "add-topic", nil, "`topic` to add; can be repeated")
 	cmd.Flags().StringSliceVar(&change.RemoveTopics, "remove-topic", nil, "`topic` to remove, with the queue's progress in it, or a deleted one to forget; can be repeated")
+	cmd.Flags().Bool("execute", false, "make a change that can lose jobs, instead of only describing it")
 	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) (err error) {
 		if change.Set, err = configs(); err != nil {
 			return err
@@ -187,16 +191,10 @@ queue or the command line already sets that config.`,
 				change.Set[groupconfig.DeadLetterCopy] = "true"
 			}
 		}
-		alter := func() error { return admin.AlterQueue(ctx, args[0], change) }
-		if len(change.RemoveTopics) > 0 {
-			if err := a.nameCluster(ctx, &c, admin); err != nil {
-				return err
-			}
-			err = a.reportingDrops(ctx, admin, args[0], change.RemoveTopics, alter)
-		} else {
-			err = alter()
+		if err := a.checkQueueLosses(ctx, admin, args[0], &change); err != nil {
+			return err
 		}
-		if err != nil {
+		if err := admin.AlterQueue(ctx, args[0], change); err != nil {
 			return err
 		}
 		a.warnOfCompaction(ctx, admin, change.AddTopics)

@@ -97,7 +97,7 @@ func TestRedriveFailsIfAJobIsGone(t *testing.T) {
 	s.ok("", "queue", "receive", "q", "-n", "1", "--reject")
 	s.ok("", "queue", "describe", "q")
 	s.cluster.Trim("t", 0, 2)
-	require.Contains(t, s.run("", "queue", "redrive", "q", "--skip-undeliverable").stderr, "warning: 1 job cannot be delivered")
+	require.Contains(t, s.run("", "queue", "redrive", "q", "--skip-undeliverable").stderr, "1 job cannot be delivered")
 }
 
 func TestRedriveReportsCopiesAndSkipsOnRequest(t *testing.T) {
@@ -118,27 +118,6 @@ func TestRedriveReportsCopiesAndSkipsOnRequest(t *testing.T) {
 	require.Contains(t, r.stderr, "is compacted")
 	require.Regexp(t, `COPIED\n0 +1 +0 +0\n`, s.ok("", "queue", "redrive", "q", "--skip-undeliverable"))
 	s.ok("", "queue", "redrive", "q")
-}
-
-func TestRemovalsSayHowManyRecordsTheyDrop(t *testing.T) {
-	s := newShell(t, "t")
-	s.ok("", "topic", "create", "u")
-	s.ok("", "queue", "create", "q", "--topic", "t,u")
-	s.ok("1\n2\n", "produce", "t")
-	s.ok("1\n", "produce", "u")
-	require.Contains(t, s.run("", "queue", "alter", "q", "--remove-topic", "u").stderr, "dropped 1 unsettled record\n")
-	require.Contains(t, s.run("", "queue", "delete", "q").stderr, "dropped 2 unsettled records\n")
-}
-
-func TestRemovalsSayHowManyLettersNoLongerWait(t *testing.T) {
-	s := newShell(t, "t")
-	s.ok("", "topic", "create", "u")
-	s.ok("", "queue", "create", "q", "--topic", "t,u")
-	s.ok("1\n2\n", "produce", "t")
-	s.ok("1\n", "produce", "u")
-	s.ok("", "queue", "receive", "q", "-n", "3", "--reject")
-	require.Contains(t, s.run("", "queue", "alter", "q", "--remove-topic", "u").stderr, "no longer keeps 1 dead letter for")
-	require.Contains(t, s.run("", "queue", "delete", "q").stderr, "no longer keeps 2 dead letters for")
 }
 
 func TestSecondDeliveryOfACrashedJobIsIsolatedIfItIsTheLast(t *testing.T) {

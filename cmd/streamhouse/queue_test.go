@@ -140,7 +140,7 @@ func TestQueueJobFinishesAfterInterrupt(t *testing.T) {
 		}
 		return nil
 	}
-	require.Equal(t, result{exitOK, "accepted\n", "1\n"}, runWith(ctx, "queue", "receive", "q", "-o", "value", "--", "cat"))
+	require.Equal(t, result{exitOK, "accepted\n", s.clusterLine() + "1\n"}, runWith(ctx, "queue", "receive", "q", "-o", "value", "--", "cat"))
 }
 
 func TestQueueJobThatCannotStartStopsTheWork(t *testing.T) {

@@ -67,7 +67,6 @@ you do not specify are unchanged.`,
 			if err := admin.SetQuotas(ctx, quotas...); err != nil {
 				return err
 			}
-			a.noteUnknownInRules(ctx, admin, nil, typedName{userKind, user})
 			return a.writeQuotas(c.format, quotas)
 		}),
 	}

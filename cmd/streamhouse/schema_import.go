@@ -132,13 +132,12 @@ func (a *app) importSchemas(ctx context.Context, f *schemaImportFlags, address s
 		return err
 	}
 	defer from.Close()
-	cl, err := f.open(a)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = cl.Close() }() // all requests have completed
 	f.options.Logf = a.logf
-	report, err := schemaimport.Run(ctx, from, client.NewAdmin(cl), f.options)
+	var report *schemaimport.Report
+	err = f.withClient(ctx, a, f.requestTimeout(), func(cl *client.Client) (err error) {
+		report, err = schemaimport.Run(ctx, from, client.NewAdmin(cl), f.options)
+		return err
+	})
 	if report == nil {
 		return err
 	}

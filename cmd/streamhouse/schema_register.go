@@ -147,7 +147,7 @@ func (a *app) schemaCheck() *cobra.Command {
 		Short: "Check whether a schema is compatible with a subject",
 		Long: `Check the schema in FILE against the compatibility level of a subject, without registering
 it. If it is incompatible, the command prints each problem and exits with code 1. Any valid
-schema is compatible with a subject that has no versions.
+schema is compatible with a subject that has no versions, unless its name looks misspelled.
 
 FILE, --type and --reference have the same meaning as for "schema register".`,
 		Example: `  streamhouse schema check orders-value order.avsc
@@ -163,7 +163,6 @@ FILE, --type and --reference have the same meaning as for "schema register".`,
 			text := "the schema is compatible with subject %q"
 			if _, err := admin.GetSchema(ctx, client.SchemaQuery{Subject: subject}); errors.Is(err, client.ErrSchemaNotFound) {
 				text = "the schema is valid, and subject %q has no versions to compare it with"
-				a.noteIfMissing(ctx, admin, subjectKind, subject, "does not exist")
 			}
 			return a.printResult(f.format, schemaCheckJSON{true, []string{}}, text, subject)
 		}

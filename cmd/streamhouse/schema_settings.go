@@ -83,7 +83,6 @@ flags describe. With -o value, the command prints only the compatibility level.
 		if err != nil {
 			return err
 		}
-		a.noteUnknownScope(ctx, admin, firstArg(args))
 		return a.showSchemaConfig(ctx, admin, c.format, firstArg(args))
 	})
 	f := cmd.Flags()
@@ -162,7 +161,6 @@ describe.
 		if err != nil {
 			return err
 		}
-		a.noteUnknownScope(ctx, admin, firstArg(args))
 		j := schemaModeJSON{firstArg(args), settings.Mode, settings.OwnMode != settings.Mode}
 		rows := a.newTable("MODE")
 		rows.Add(j.Mode + inheritedText(j.Inherited))

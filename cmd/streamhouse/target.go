@@ -29,9 +29,12 @@ type target struct {
 	allowPlaintext bool
 	// profile is the name of the profile that applies, or "".
 	profile string
+	// implied is true if the addresses come from a variable or a profile, so that the command line does not show them.
+	implied bool
 }
 
-// resolve combines the flags, the environment and a profile, in this order of precedence. It does so only once.
+// resolve combines the flags, the environment and a profile. It does so only once. If an address and a profile name
+// different clusters, one of them is a leftover in the environment. A flag then wins, and two variables are an error.
 func (c *connection) resolve(a *app) (*target, error) {
 	if c.target != nil {
 		return c.target, nil
@@ -53,15 +56,19 @@ func (c *connection) resolve(a *app) (*target, error) {
 	case addr == "":
 		t.addrs = p.addrs
 		t.fillFrom(p)
-	case c.addr != "" && c.profile != "", !slices.ContainsFunc(addrs, func(s string) bool { return !slices.Contains(p.addrs, s) }):
+	case c.addr != "" && c.profile != "", p.lists(addrs):
 		t.fillFrom(p)
-	default: // One of the two is a leftover in the environment, so the address may belong to another cluster.
-		source := "--addr"
-		if c.addr == "" {
-			source = "$" + envAddr
-		}
-		a.logf("warning: profile %s is not used, because %s names another address: %s", p.profile, source, addr)
+	case c.addr != "":
+		a.logf("note: profile %s is not used, because --addr names another address: %s", p.profile, addr)
+	case c.profile != "": // The credentials in the environment belong to the other cluster too.
+		a.logf("note: $%s and the credentials in the environment are not used, because --profile names another cluster", envAddr)
+		t = &target{addrs: p.addrs, tls: c.tls, tokenFile: c.tokenFile}
+		t.fillFrom(p)
+	default:
+		return nil, usagef("$%s is %s, but profile %s in $%s has the address %s; unset one of them, or choose with --addr or --profile",
+			envAddr, addr, p.profile, envProfile, strings.Join(p.addrs, ","))
 	}
+	t.implied = c.addr == "" && (addr != "" || p != nil)
 	c.target = t
 	return t, nil
 }
@@ -144,6 +151,11 @@ func withAbsolutePaths(p profile.Profile, dir string) (_ profile.Profile, err er
 		out[key] = value
 	}
 	return out, nil
+}
+
+// lists reports whether t has all of the addresses.
+func (t *target) lists(addrs []string) bool {
+	return !slices.ContainsFunc(addrs, func(addr string) bool { return !slices.Contains(t.addrs, addr) })
 }
 
 // fillFrom takes from a profile the credentials that t lacks.

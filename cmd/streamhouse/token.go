@@ -99,7 +99,7 @@ func (a *app) tokenDelete() *cobra.Command {
 within a second.`,
 		Example: "  streamhouse token delete 3f9c0a7d51e2b648",
 		Args:    exactArgs("ID"),
-		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			if err := admin.DeleteToken(ctx, args[0]); err != nil {
 				return err
 			}

@@ -171,11 +171,13 @@ needs the describe permission on the cluster, and is omitted if no such client i
 				return err
 			}
 			var details topicDetails
-			if c.format != output.Value { // This comes first, because a partition without a leader uses up the timeout.
-				details.clients = a.findTopicClients(ctx, admin, t.Name)
+			if c.format == output.Value {
+				return a.writeTopic(c.format, t, &details)
 			}
+			// This comes first, because a partition without a leader uses up the timeout.
+			details.clients = a.findTopicClients(ctx, admin, t.Name)
 			if details.ends, err = listEnds(ctx, admin, t.Name); err != nil {
-				a.logf("failed to get the high watermarks: %v", clienterr.StripAddress(err))
+				a.incomplete("failed to get the high watermarks: %v", clienterr.StripAddress(err))
 			} else {
 				details.blockers = a.findBlockers(ctx, admin, t.Name)
 			}
@@ -286,9 +288,10 @@ partitions changes which partition a key maps to. It is therefore rejected while
 order by key has unsettled records in the topic, or producers are writing to it. Stop the
 producers, let the queue drain, add the partitions, and then restart the producers.
 
-A lower retention and the start of compaction delete records, which cannot be undone. If the
+A lower retention and the start of compaction delete records, which cannot be undone. New
+partitions of a compacted topic leave the old value of a key behind in another partition. If the
 topic has records, the command only describes such a change and fails, until you add --execute.
-With deletion.protection.enable=true, the cluster rejects it in any case.
+With deletion.protection.enable=true, the cluster rejects a deletion in any case.
 
 Earlier releases kept every value of a topic with cleanup.policy=compact. An upgrade deletes
 nothing by itself, so such a topic is compacted only after --enable-compaction. A topic that
@@ -305,12 +308,12 @@ gets the policy after the upgrade does not need the flag.`,
 			if len(config) == 0 && len(unset) == 0 && parts == 0 && !compact {
 				return usagef("nothing to change; specify --config, --unset-config, --partitions or --enable-compaction")
 			}
-			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				t, err := admin.AlterTopic(ctx, args[0], client.TopicChange{
 					Set: config, Unset: unset, Partitions: parts, EnableCompaction: compact, Confirm: execute,
 				})
-				if errors.Is(err, client.ErrConfirmationRequired) {
-					return fmt.Errorf("%w; nothing was changed; add --execute to make the change", err)
+				if !execute && errors.Is(err, client.ErrConfirmationRequired) {
+					return a.requireConfirmation(err)
 				}
 				if err != nil {
 					return err
@@ -326,14 +329,15 @@ gets the policy after the upgrade does not need the flag.`,
 	cmd.Flags().StringArrayVar(&unset, "unset-config", nil, "`KEY` of a config to reset to its default; can be repeated")
 	numberFlag(cmd.Flags(), &parts, "partitions", "", 0, "new number of partitions; can only be increased")
 	cmd.Flags().BoolVar(&compact, "enable-compaction", false, "start compacting a topic whose compaction is held since an upgrade")
-	cmd.Flags().BoolVar(&execute, "execute", false, "make a change that can delete records, instead of only describing it")
+	cmd.Flags().BoolVar(&execute, "execute", false, "make a change that can delete records or split keys, instead of only describing it")
 	return c.withFlags(cmd)
 }
 
 // deleteCommand sets up cmd to delete the resource that its argument names, and returns cmd.
-func (a *app) deleteCommand(remove func(*client.Admin, context.Context, string) error, cmd *cobra.Command) *cobra.Command {
+func (a *app) deleteCommand(remove func(*client.Admin, context.Context, string) error, executeHelp string, cmd *cobra.Command) *cobra.Command {
 	var c connection
-	cmd.RunE = c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+	cmd.Flags().Bool("execute", false, executeHelp)
+	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 		if err := remove(admin, ctx, args[0]); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func (a *app) topicDelete() *cobra.Command {
 		Long: `Delete a topic, all its records, and the offsets that consumer groups have committed for it.
 The command does not ask for confirmation, and the name is free immediately. The topic stays in
 the trash for the node's --undelete-window, during which "topic undelete" restores it. The
-command says when that window ends, or that the deletion is permanent.
+command says when that window ends. If the node has no such window, the command requires --yes.
 
 --permanent skips the window. With --id, it ends the window of a topic in the trash, and leaves
 a live topic of that name alone. Without --id, it fails if the trash has a topic of that name.
@@ -57,7 +57,10 @@ requires --yes. The prompt names the clients that have recently written or read 
 			case permanent:
 				return a.deleteTopicPermanently(ctx, &c, args[0], id, !yes)
 			}
-			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+				if err := a.checkRestorable(ctx, admin, "topic "+args[0]); err != nil {
+					return err
+				}
 				deletion, err := admin.DeleteTopicWithExpiry(ctx, args[0])
 				if err != nil {
 					return err
@@ -70,6 +73,20 @@ requires --yes. The prompt names the clients that have recently written or read 
 	cmd.Flags().StringVar(&id, "id", "", "with --permanent, the `ID` of a deleted topic from \"topic list --deleted\"")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c.withFlags(cmd)
+}
+
+// checkRestorable returns an error if the cluster could not undo a deletion, unless the command line confirms that. Only a
+// caller who may list the trash can know.
+func (a *app) checkRestorable(ctx context.Context, admin *client.Admin, what string) (err error) {
+	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
+		if a.confirmed() || l.isRestricted(ctx) || l.isMissing(ctx, argumentKind(a.command), a.args[0]) {
+			return
+		}
+		if trash, listErr := admin.ListDeletedTopics(ctx, a.args[0]); listErr == nil && trash.Window == 0 {
+			err = a.requireConfirmation(fmt.Errorf("the node has no undelete window, so %s could not be restored", what))
+		}
+	})
+	return err
 }
 
 func (a *app) writeTopicDeletion(format output.Format, name string, d client.TopicDeletion) error {

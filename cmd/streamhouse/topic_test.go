@@ -7,11 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/codes"
 
-	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
-	"github.com/streamhouse/streamhouse/client/clienttest"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 )
 
@@ -72,19 +69,6 @@ func TestDescribeExplainsUnusableValues(t *testing.T) {
 	for _, format := range []string{"table", "json"} {
 		require.Contains(t, s.ok("", "topic", "describe", "a", "-o", format), "so 0.5 applies")
 	}
-}
-
-func TestDescribeWithoutWatermarks(t *testing.T) {
-	s := newShell(t, "a")
-	s.node.Before = func(method string) error {
-		if method == "ListEnds" {
-			return clienttest.Error(codes.DataLoss, streamhousev1.ErrorReason_ERROR_REASON_CORRUPT_DATA, "a checksum is wrong", nil)
-		}
-		return nil
-	}
-	r := s.run("", "topic", "describe", "a")
-	require.Equal(t, exitOK, r.code)
-	require.Equal(t, "failed to get the high watermarks: a checksum is wrong (CORRUPT_DATA)\n", r.stderr)
 }
 
 func TestCompactionOutput(t *testing.T) {

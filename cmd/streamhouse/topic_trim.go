@@ -81,7 +81,7 @@ The numbers count offsets, so they include transaction markers and what compacti
 			if before == "" {
 				return usagef("--before is required")
 			}
-			at, err := parseTrimPosition(before)
+			at, err := a.parseTrimPosition(before)
 			if err != nil {
 				return err
 			}
@@ -89,7 +89,7 @@ The numbers count offsets, so they include transaction markers and what compacti
 			if err != nil {
 				return usagef("--partition: %w", err)
 			}
-			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				plan, err := a.planTrim(ctx, admin, args[0], at, numbers)
 				if err != nil {
 					return clienterr.StripAddress(err)
@@ -111,7 +111,7 @@ The numbers count offsets, so they include transaction markers and what compacti
 }
 
 // parseTrimPosition is like parsePosition, except for the aliases of "end" that do not sound like all records.
-func parseTrimPosition(s string) (client.Position, error) {
+func (a *app) parseTrimPosition(s string) (client.Position, error) {
 	switch word := strings.ToLower(strings.TrimSpace(s)); word {
 	case "now":
 		return client.AtTime(time.Now()), nil
@@ -119,7 +119,7 @@ func parseTrimPosition(s string) (client.Position, error) {
 		return client.Position{}, usagef("--before %s is ambiguous; use --before end to delete all records, "+
 			"or --before -1 to keep the last one of each partition", word)
 	}
-	return parsePosition("--before", s)
+	return a.parsePosition("--before", s)
 }
 
 // planTrim resolves a position in the given partitions, or in all partitions if there are none.

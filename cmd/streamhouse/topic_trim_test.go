@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -46,9 +47,8 @@ func TestTrimReachesLettersWhoseOriginalsHaveExpired(t *testing.T) {
 func TestTrimPreviewsUnlessExecuted(t *testing.T) {
 	s := newTrimShell(t)
 	s.ok("x\n", "produce", "other", "--create", "1")
-	for group, to := range map[string]string{"slow": "1", "done": "end"} {
-		s.ok("", "group", "reset", group, "--topic", "t", "--to", to, "--execute")
-	}
+	s.ok("t,0,1\nt,1,1\nt,2,0\n", "group", "reset", "slow", "--from-file", "-", "--execute")
+	s.ok("", "group", "reset", "done", "--topic", "t", "--to", "end", "--execute")
 	s.ok("", "group", "reset", "elsewhere", "--topic", "other", "--to", "0", "--execute")
 	s.ok("", "queue", "create", "jobs", "--topic", "t", "--from", "beginning")
 	r := s.run("", "topic", "trim", "t", "--before", "-1")
@@ -130,7 +130,7 @@ func TestTrimWarnsOfACompactedTopic(t *testing.T) {
 
 func TestTrimBeforeNowIsATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		at, err := parseTrimPosition(" Now")
+		at, err := newApp(nil, nil, io.Discard).parseTrimPosition(" Now")
 		require.NoError(t, err)
 		require.Equal(t, client.AtTime(time.Now()), at)
 	})

@@ -53,7 +53,11 @@ func (a *app) findUnread(ctx context.Context, admin *client.Admin, plan *trimJSO
 	hiddenErr := checkNothingHidden(ctx, admin)
 	if err := cmp.Or(s.requests.Wait(), queuesErr, groupsErr, hiddenErr); err != nil {
 		plan.UnreadComplete = false
-		a.logf("warning: failed to check all consumer groups and queues, so others may lose records too: %v", clienterr.StripAddress(err))
+		report := a.incomplete
+		if a.confirmed() { // The result is then the trim, which does not depend on this list.
+			report = a.logf
+		}
+		report("failed to check all consumer groups and queues, so others may lose records too: %v", clienterr.StripAddress(err))
 	}
 	slices.SortFunc(plan.Unread, func(x, y unreadJSON) int { return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Name, y.Name)) })
 }

@@ -72,7 +72,7 @@ in the trash. Keep the records with --config, or accept their deletion with --ex
 			if options.Config, err = parseConfigs(configs); err != nil {
 				return err
 			}
-			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				return a.undeleteTopic(ctx, admin, c.format, args[0], options, execute)
 			})
 		}),

@@ -104,7 +104,7 @@ that are already open.`,
 		}
 		return nil
 	}
-	cmd.RunE = c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 		if err := admin.AlterUser(ctx, args[0], client.UserChange{Admin: optionalBool("admin"), Disabled: optionalBool("disabled")}); err != nil {
 			return err
 		}
@@ -131,7 +131,7 @@ printed once. Connections that are already authenticated stay open.`,
 					return usagef("--file: %w", err)
 				}
 			}
-			return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
+			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
 				generated, err := admin.SetPassword(ctx, args[0], password)
 				if err != nil {
 					return err
@@ -185,7 +185,7 @@ and so do the ACLs that a mirror copies. Below feature level 20, a deletion revo
 certificate or JWT, so disable the user instead.`,
 		Example: "  streamhouse user delete bob",
 		Args:    exactArgs("NAME"),
-		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			if err := admin.DeleteUser(ctx, args[0]); err != nil {
 				return err
 			}

@@ -28,7 +28,7 @@ type ResetRequest struct {
 	Topic       string  `json:"topic" example:"orders" doc:"The topic whose offsets to move."`
 	Partition   *int32  `json:"partition,omitzero" minimum:"0" doc:"The partition whose offset to move. The default is all partitions."`
 	To          string  `json:"to" enum:"start,end,offset,timestamp" doc:"The new position."`
-	Offset      *Offset `json:"offset,omitzero" doc:"The new offset, if to is offset. An offset outside the log is moved to the nearer end."`
+	Offset      *Offset `json:"offset,omitzero" doc:"The new offset, if to is offset. It must not be beyond the end. If retention has passed it, the log start offset applies."`
 	TimestampMs *int64  `json:"timestamp_ms,omitzero" minimum:"0" doc:"If to is timestamp, the group moves to the first record with this timestamp or a later one."`
 }
 
