@@ -49,7 +49,7 @@ func TestUndeleteNeedsAFinishedUpgrade(t *testing.T) {
 
 	switchTo(harness.Binary(t), "1h")
 	require.Equal(t, old.featureLevel, u.Status().GetFeatureLevel())
-	require.Contains(t, run(0, "topic", "delete", "doomed"), "permanent")
+	require.Contains(t, run(0, "topic", "delete", "doomed", "--yes"), "permanent")
 	require.Empty(t, listDeletedTopics(t, u.Cluster).GetTopics())
 	waitEvents(t, n, "delete topic doomed")
 	waitNotInBucket(t, u.Cluster, "doomed/0/")

@@ -115,7 +115,6 @@ All orders use the client's figures for all topics.`,
 				a.noteClientGaps(list, filter.Since)
 				if len(list.Clients) == 0 {
 					a.logf("%s", noClientsText(list, "matching client", filter.Since))
-					a.noteUnknownNames(ctx, admin, nil, typedNames(cmd, nil)...)
 				}
 				return nil
 			})

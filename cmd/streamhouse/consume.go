@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,7 +21,7 @@ type consumeFlags struct {
 	partition                   int32
 	limit                       int64
 	follow, uncommitted, decode bool
-	export, partial, exhaustive bool
+	export, exhaustive          bool
 	avroBytes                   avro.BytesEncoding
 }
 
@@ -71,7 +69,7 @@ first uncommitted record. To read a limited number of records, use --max instead
   streamhouse consume events --group billing --follow | ./load`,
 		Args: exactArgs("TOPIC"),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, args []string) error {
-			j, err := f.job(cmd, args[0])
+			j, err := f.job(a, cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -89,26 +87,25 @@ first uncommitted record. To read a limited number of records, use --max instead
 	fl.BoolVar(&f.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions")
 	fl.BoolVar(&f.decode, "decode", false, "decode keys and values with the schema registry, and print them as JSON")
 	fl.BoolVar(&f.export, "export", false, "print the records for produce --import; implies -o json")
-	fl.BoolVar(&f.partial, "partial", false, "exit with 0 even if the output is incomplete")
 	fl.BoolVar(&f.exhaustive, "exhaustive", false, "with a time in --until, read each partition to its end to find very late records")
 	avroBytesFlag(fl, &f.avroBytes, "bare")
 	return cmd
 }
 
-func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, error) {
+func (f *consumeFlags) job(a *app, cmd *cobra.Command, topic string) (*consume.Job, error) {
 	j := &consume.Job{
 		Topic: topic, Group: f.group, Limit: f.limit, Follow: f.follow, Export: f.export, Timeout: f.timeout,
 		From: client.LogStart, Until: client.LogEnd, FromCommitted: f.group != "" && f.from == "",
-		Partial: f.partial, Exhaustive: f.exhaustive,
+		Partial: a.isSet("partial"), Exhaustive: f.exhaustive,
 	}
 	var err error
 	if f.from != "" {
-		if j.From, err = parsePosition("--from", f.from); err != nil {
+		if j.From, err = a.parsePosition("--from", f.from); err != nil {
 			return nil, err
 		}
 	}
 	if f.until != "" {
-		if j.Until, err = parsePosition("--until", untilToday(j.From, f.until, time.Now())); err != nil {
+		if j.Until, err = a.parseEnd("--until", f.until, j.From); err != nil {
 			return nil, err
 		}
 	}
@@ -142,35 +139,7 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 	return j, nil
 }
 
-// untilToday adds today's date to a time of day that ends a range which starts today. At noon, the most recent 17:00
-// would otherwise precede a start at 09:00.
-func untilToday(from client.Position, until string, now time.Time) string {
-	today := now.Format(time.DateOnly)
-	start, ok := from.Time()
-	if !ok || start.In(now.Location()).Format(time.DateOnly) != today || !strings.Contains(until, ":") {
-		return until
-	}
-	if _, err := client.ParsePosition(today+" "+until, now); err != nil {
-		return until
-	}
-	return today + " " + until
-}
-
-// noteGroupPosition prints a note if the group does not exist.
-func (a *app) noteGroupPosition(ctx context.Context, admin *client.Admin, j *consume.Job) {
-	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
-		_, err := admin.DescribeGroup(ctx, j.Group)
-		if errors.Is(err, client.ErrGroupNotFound) {
-			closest := suggest(j.Group, l.list(ctx, groupKind).names)
-			a.logf("%s", missingText(typedName{groupKind, j.Group}, "does not exist yet, so it has no committed offsets", closest))
-		}
-	})
-}
-
 func (a *app) consume(ctx context.Context, cl *client.Client, c *consumeFlags, j *consume.Job) error {
-	if j.Group != "" {
-		a.noteGroupPosition(ctx, client.NewAdmin(cl), j)
-	}
 	var decoder lines.Decoder
 	if c.decode {
 		decoder = serde.NewDecoder(client.NewAdmin(cl), c.timeout, c.avroBytes)

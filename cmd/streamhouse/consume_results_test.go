@@ -64,16 +64,6 @@ func TestConsumeRejectsARangeThatItCannotRead(t *testing.T) {
 	require.Contains(t, s.run("", "consume", "t", "--group", "g", "--until", "1h").stderr, "omit --group")
 }
 
-func TestTimeOfDayEndsARangeThatStartsToday(t *testing.T) {
-	noon := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
-	morning, lastNight := client.AtTime(noon.Add(-3*time.Hour)), client.AtTime(noon.Add(-13*time.Hour))
-	require.Equal(t, "2026-01-31 17:00", untilToday(morning, "17:00", noon))
-	require.Equal(t, "22:00", untilToday(lastNight, "22:00", noon))
-	for _, until := range []string{"-10", "1h", "2026-02-01 17:00"} {
-		require.Equal(t, until, untilToday(morning, until, noon))
-	}
-}
-
 func TestFromDoesNotMakeAGroupSkipRecords(t *testing.T) {
 	s := newShell(t)
 	s.ok("", "topic", "create", "t", "--partitions", "2")

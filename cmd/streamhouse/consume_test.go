@@ -246,7 +246,7 @@ func TestConsumeFollowsUntilInterrupted(t *testing.T) {
 		want += line
 		s.eventually("the record is consumed", func() bool { return out.String() == want })
 	}
-	note := s.clusterLine() + "note: group \"g\" does not exist\nnote: group \"g\" does not exist yet, so it has no committed offsets\n"
+	note := s.clusterLine() + "note: group \"g\" does not exist\n"
 	require.Equal(t, result{exitOK, want, note + "group g: reading partitions 0-1 of t\n"}, stop())
 	require.EqualValues(t, 2, s.cluster.Offset("g", "t", 1), "the offset must be committed on exit")
 }

@@ -201,10 +201,10 @@ func TestGroupCommands(t *testing.T) {
 	require.Equal(t, "DELETED\ng\n", s.ok("", "group", "delete", "g"))
 	require.Equal(t, "[]\n", s.ok("", "group", "list", "-o", "json"))
 	s.requireFailures(map[string]string{
-		"group describe g":                  `group "g" does not exist (GROUP_NOT_FOUND)`,
-		"group reset g --topic t":           "usage: --topic and --to are required",
-		"group reset g --topic u --to end":  `topic "u" does not exist (TOPIC_NOT_FOUND)`,
-		"group reset g --topic t --to then": `usage: --to "then" must be beginning, end, an offset, -10 for the last ten records, a time such as 2026-01-31 or 2026-01-31T12:00:00Z, or a duration such as 1h for an hour ago`,
+		"group describe g":                       `group "g" does not exist (GROUP_NOT_FOUND)`,
+		"group reset g --topic t":                "usage: --topic and --to are required",
+		"group reset g --topic u --to end --new": `topic "u" does not exist (TOPIC_NOT_FOUND)`,
+		"group reset g --topic t --to then":      `usage: --to "then" must be beginning, end, an offset, -10 for the last ten records, a time such as 2026-01-31 or 2026-01-31T12:00:00Z, or a duration such as 1h for an hour ago`,
 	})
 }
 

@@ -16,26 +16,6 @@ import (
 	"github.com/streamhouse/streamhouse/internal/spelling"
 )
 
-// missingText returns the note about a name. closest may be empty.
-func missingText(n typedName, fact, closest string) string {
-	text := fmt.Sprintf("note: %s %q %s", n.kind.noun, n.name, fact)
-	if closest != "" {
-		text += "; did you mean " + closest + "?"
-	}
-	return text
-}
-
-// noteUnknownNames prints a note for each name that does not exist.
-func (a *app) noteUnknownNames(ctx context.Context, admin *client.Admin, _ any, names ...typedName) {
-	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
-		for _, n := range names {
-			if fact := l.absence(ctx, n, true); fact != "" {
-				a.logf("%s", missingText(n, fact, suggest(n.name, l.list(ctx, n.kind).names)))
-			}
-		}
-	})
-}
-
 // checkUnknownNames returns an error if a name that need not exist is a likely typo. It prints a note for any other name
 // that does not exist. With --new, it does neither.
 func (a *app) checkUnknownNames(ctx context.Context, admin *client.Admin) error {
@@ -54,7 +34,7 @@ func (a *app) checkUnknownNames(ctx context.Context, admin *client.Admin) error 
 			if meant := suggest(n.name, spelling.Misspelled(n.name, a.candidates(ctx, l, n.kind, established()))); meant != "" {
 				errs = append(errs, fmt.Errorf("%s %q %s; if you mean that name, add --new\ndid you mean %s?", n.kind.noun, n.name, fact, meant))
 			} else if fact != mayBeHidden && a.command.Name() != "register" { // A first version is the normal case.
-				a.logf("%s", missingText(n, fact, ""))
+				a.logf("note: %s %q %s", n.kind.noun, n.name, fact)
 			}
 		}
 	})

@@ -11,15 +11,6 @@ import (
 const positionHelp = `beginning, end, an offset, -N (the last N records of each partition), ` +
 	`a time (22:00, 'yesterday 22:00' or '2026-01-31 15:04' in local time, or 2026-01-31T12:00:00Z), or an age such as 1h`
 
-// parsePosition parses the value of a position flag.
-func parsePosition(flag, s string) (client.Position, error) {
-	at, err := client.ParsePosition(s, time.Now())
-	if err != nil {
-		return at, usagef("%s %w", flag, err)
-	}
-	return at, nil
-}
-
 // parsePosition parses the value of a position flag, and shows the time that it stands for.
 func (a *app) parsePosition(flag, text string) (client.Position, error) {
 	return a.parseEnd(flag, text, client.LogStart)

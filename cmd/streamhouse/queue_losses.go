@@ -55,7 +55,7 @@ func (a *app) lossesOfChange(q client.Queue, change *client.QueueChange) (losses
 		if meant := suggest(topic, spelling.Misspelled(topic, known)); meant != "" {
 			return nil, fmt.Errorf("queue %s has no topic %q, so nothing was changed\ndid you mean %s?", groupNameText(q.Name), topic, meant)
 		}
-		a.logf("%s", missingText(typedName{topicKind, topic}, "is not a topic of queue "+groupNameText(q.Name), ""))
+		a.logf("note: topic %q is not a topic of queue %s", topic, groupNameText(q.Name))
 	}
 	ends := func(config string) bool {
 		return turnsOff(change, config) && slices.ContainsFunc(q.Configs, func(c client.QueueConfig) bool { return c.Name == config && c.Value == "true" })

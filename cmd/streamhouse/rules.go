@@ -74,7 +74,7 @@ var rules = map[string]rule{
 	"bench produce": {effect: changes},
 
 	"client describe": {},
-	"client list":     {},
+	"client list":     {unknown: []*nameKind{topicKind, groupKind}},
 
 	"cluster balance off":       {effect: changes},
 	"cluster balance on":        {effect: changes},

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
@@ -24,7 +23,7 @@ import (
 // lacks the flag that confirms a loss.
 var sampleLines = []string{
 	"acl add --user u --operation read --topic t", "acl list", "acl remove --user u --operation read --topic t",
-	"bench consume t --duration 1ms", "bench e2e t --duration 1ms", "bench produce t --duration 1ms", "client describe c", "client list",
+	"bench consume none", "bench e2e none", "bench produce none", "client describe c", "client list",
 	"cluster balance off", "cluster balance on", "cluster balance plan", "cluster balance plan-only",
 	"cluster cordon n1", "cluster decommission n9", "cluster drain n9", "cluster events", "cluster finish-upgrade", "cluster hold-upgrade",
 	"cluster security off", "cluster shards 2", "cluster shrink --cancel", "cluster status", "cluster storage",
@@ -32,7 +31,7 @@ var sampleLines = []string{
 	"group delete g", "group describe g", "group list", "group reset g --topic t --to end", "group undo g",
 	"mirror alter old --topics t", "mirror create m --source 127.0.0.1:1 --topics t", "mirror delete old", "mirror list", "mirror pause old",
 	"mirror promote old", "mirror reset old --topics t --dry-run", "mirror resume old", "mirror status old", "mirror verify old",
-	"partition cancel 1", "partition move t --to-shard 0", "partition moves", "partition pin t", "partition unpin t", "produce t",
+	"partition cancel 1", "partition move t --to-shard 0", "partition moves", "partition pin t", "partition unpin t", "produce none",
 	"queue alter q --remove-topic t", "queue create r --topic t", "queue delete q", "queue describe q", "queue list", "queue receive none",
 	"queue redrive q", "queue reset q --to end", "queue unsettled q", "quota list", "quota set --user u --requests 1",
 	"schema check s -", "schema config s --reset", "schema delete s", "schema get s", "schema import $REGISTRY", "schema list",
@@ -103,11 +102,10 @@ func TestCommandsHaveTheEffectOfTheirRule(t *testing.T) {
 	for _, line := range sampleLines {
 		r := s.run(`"string"`, strings.Fields(withRegistry(t, line)+" --timeout 10s")...)
 		require.NotEqual(t, exitUsage, r.code, "%s: %s", line, r.stderr)
-		t.Log(time.Now(), line)
 		row, _ := ruleOf(findCommand(t, line))
 		require.Equal(t, row.effect == destroys, strings.Count(r.stderr, want) == 1, "%s: %s", line, r.stderr)
 		mu.Lock()
-		if row.effect == reads && !strings.HasPrefix(line, "bench") {
+		if row.effect == reads {
 			require.Empty(t, changed, line)
 		}
 		changed = nil
