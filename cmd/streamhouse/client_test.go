@@ -153,7 +153,7 @@ func TestIncompleteListOfClientsIsNotEmpty(t *testing.T) {
 	s.serveClients("")
 	require.Equal(t, "no matching client was active in the last minute; --since 7d looks further back\n", s.line("client list").stderr)
 	require.Equal(t, "no matching client was active in the last 7d\n", s.line("client list --since 30d").stderr)
-	s.requireNotes(exitOK, "client list --topic ordrs", `topic "ordrs" does not exist; did you mean orders?`)
+	s.requireTypo("client list --topic ordrs", "orders")
 	for response, note := range map[string]string{
 		`missing_nodes: ["n2", "n3"]`: "the clients of nodes n2 and n3 are missing (no response, removed, or an older release)",
 		`restarted_nodes: "n1"`:       "node n1 started within the last 1h, so earlier activity there is unknown",
