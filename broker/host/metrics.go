@@ -152,8 +152,8 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 	c.collectLag(ctx, ch, lookup, coordinated)
 }
 
-// addSubscribedPartitions adds the partitions that a group's members subscribe to but that are missing from progress, so
-// that a group appears in the metrics before its first commit.
+// addSubscribedPartitions adds the partitions that a group's members subscribe to but that are missing from progress,
+// so that a group appears in the metrics before its first commit.
 func addSubscribedPartitions(view *fsm.View, progress []group.Progress, groups []group.NamedState) []group.Progress {
 	type groupPartition struct {
 		group string

@@ -69,7 +69,7 @@ func TestScrapeWaitsOnceForAFrozenDisk(t *testing.T) {
 	})
 }
 
-// Lag is unknown if nothing is committed, and is measured from the log start offset if the committed offset is below it.
+// Lag is unknown if nothing is committed, and is measured from the log start offset if the commit is below it.
 // The series is removed when the topic is deleted.
 func TestScrapedLag(t *testing.T) {
 	f := brokertest.NewCluster(t, true)

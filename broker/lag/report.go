@@ -59,7 +59,7 @@ type TopicLag struct {
 	WithoutCommit int32
 }
 
-// OfPartition returns the lag in one partition. records counts from the log start offset if the group has not committed.
+// OfPartition returns the lag in one partition. records counts from the log start offset if there is no commit.
 // It and seconds are -1 if they are unknown.
 func OfPartition(committed bool, records int64, seconds float64, arrived Arrived) TopicLag {
 	switch {

@@ -31,7 +31,8 @@ type (
 		Epoch       int32                `json:"epoch"`
 		Shard       uint32               `json:"shard"`
 		Coordinator string               `json:"coordinator"`
-		Lag         int64                `json:"lag"`
+		Lag         *int64               `json:"lag"`
+		MaxLag      int64                `json:"max_lag"`
 		LagSeconds  *float64             `json:"lag_seconds"`
 		Members     []groupMemberJSON    `json:"members"`
 		Partitions  []groupPartitionJSON `json:"partitions"`
@@ -56,7 +57,8 @@ type (
 		LogStart      int64    `json:"log_start_offset"`
 		HighWatermark int64    `json:"high_watermark"` // the data end
 		LogEnd        int64    `json:"log_end_offset"`
-		Lag           int64    `json:"lag"`
+		Lag           *int64   `json:"lag"`
+		MaxLag        int64    `json:"max_lag"`
 		LagSeconds    *float64 `json:"lag_seconds"`
 		Expired       int64    `json:"expired,omitzero"`
 		MemberID      string   `json:"member_id"`
@@ -108,6 +110,10 @@ func (a *app) groupDescribe() *cobra.Command {
 topics, show the committed offset, the high watermark and the lag. LAG is the number of
 unread records. LAG SECONDS is the age of the oldest one, or "-" if it is unknown.
 
+The lag is unknown in a partition that has records but no committed offset, because a consumer
+may have started at the beginning or at the end. LAG is then "unknown", as is the group's total.
+In JSON, lag is null, and max_lag counts such a partition from its beginning.
+
 Transaction markers and uncommitted records at the end of a partition are not lag. If there
 are any, DATA END shows where the lag ends. In JSON, END is log_end_offset, and DATA END is
 high_watermark. EXPIRED counts the unread records that retention has deleted behind a job that
@@ -134,11 +140,14 @@ waits in a queue.`,
 
 func newGroupJSON(g client.Group) groupJSON {
 	j := groupJSON{
-		Group: g.Name, State: string(g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator, Lag: g.Lag(),
+		Group: g.Name, State: string(g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator, MaxLag: g.Lag(),
 		Members: make([]groupMemberJSON, 0, len(g.Members)), Partitions: make([]groupPartitionJSON, 0, len(g.Partitions)),
 	}
 	if g.Undoable != nil {
 		j.Undoable = new(newGroupChangeJSON(*g.Undoable))
+	}
+	if g.LagKnown() {
+		j.Lag = new(g.Lag())
 	}
 	if d, known := g.LagTime(); known {
 		j.LagSeconds = new(d.Seconds())
@@ -152,7 +161,10 @@ func newGroupJSON(g client.Group) groupJSON {
 	for _, p := range g.Partitions {
 		pj := groupPartitionJSON{
 			Topic: p.Topic, Partition: p.Partition, LogStart: p.LogStartOffset, HighWatermark: p.HighWatermark, LogEnd: p.LogEndOffset,
-			Lag: p.Lag, Expired: p.Expired, MemberID: p.MemberID,
+			MaxLag: p.Lag, Expired: p.Expired, MemberID: p.MemberID,
+		}
+		if !p.LagUnknown {
+			pj.Lag = new(p.Lag)
 		}
 		if p.LagTime != nil {
 			pj.LagSeconds = new(p.LagTime.Seconds())
@@ -210,6 +222,29 @@ func offsetText(o *int64) string {
 	return fmt.Sprint(*o)
 }
 
+func lagText(lag *int64) string {
+	if lag == nil {
+		return "unknown"
+	}
+	return fmt.Sprint(*lag)
+}
+
+// totalLagText returns the lag of a group, or its limits and the reason why it is unknown.
+func totalLagText(g groupJSON) string {
+	if g.Lag != nil {
+		return lagText(g.Lag)
+	}
+	known, uncommitted := int64(0), 0
+	for _, p := range g.Partitions {
+		if p.Lag == nil {
+			uncommitted++
+		} else {
+			known += *p.Lag
+		}
+	}
+	return fmt.Sprintf("unknown (%d to %d; no commit in %s)", known, g.MaxLag, output.Count(uncommitted, "partition"))
+}
+
 func lagSecondsText(seconds *float64) string {
 	if seconds == nil {
 		return "-"
@@ -232,7 +267,7 @@ func (a *app) writeGroup(g groupJSON) error {
 	// LAG SECONDS is not next to LAG, because scripts select MEMBER by its position.
 	partitions := a.newTable("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "LAG SECONDS")
 	for _, p := range g.Partitions {
-		partitions.Add(p.Topic, p.Partition, offsetText(p.Committed), p.LogEnd, p.Lag, p.MemberID, lagSecondsText(p.LagSeconds))
+		partitions.Add(p.Topic, p.Partition, offsetText(p.Committed), p.LogEnd, lagText(p.Lag), p.MemberID, lagSecondsText(p.LagSeconds))
 	}
 	if slices.ContainsFunc(g.Partitions, func(p groupPartitionJSON) bool { return p.HighWatermark != p.LogEnd }) {
 		partitions.AddColumn("DATA END", func(row int) string { return fmt.Sprint(g.Partitions[row].HighWatermark) })
@@ -240,8 +275,8 @@ func (a *app) writeGroup(g groupJSON) error {
 	if slices.ContainsFunc(g.Partitions, func(p groupPartitionJSON) bool { return p.Expired > 0 }) {
 		partitions.AddColumn("EXPIRED", func(row int) string { return fmt.Sprint(g.Partitions[row].Expired) })
 	}
-	_, err := fmt.Fprintf(a.stdout, "Group %s is %s in epoch %d, lag %d, coordinated by %s (shard %d)\n\n",
-		groupNameText(g.Group), a.groupStateText(g.State), g.Epoch, g.Lag, a.leaderText(g.Coordinator), g.Shard)
+	_, err := fmt.Fprintf(a.stdout, "Group %s is %s in epoch %d, lag %s, coordinated by %s (shard %d)\n\n",
+		groupNameText(g.Group), a.groupStateText(g.State), g.Epoch, totalLagText(g), a.leaderText(g.Coordinator), g.Shard)
 	if err != nil {
 		return err
 	}

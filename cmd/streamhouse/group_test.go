@@ -184,7 +184,7 @@ func TestGroupCommands(t *testing.T) {
 
 	var g groupJSON
 	require.NoError(t, json.Unmarshal([]byte(s.ok("", "group", "describe", "g", "-o", "json")), &g))
-	require.EqualValues(t, 2, g.Lag)
+	require.Equal(t, new(int64(2)), g.Lag)
 
 	r := s.run("", "group", "reset", "g", "--topic", "t", "--to", "-1")
 	require.Equal(t, s.clusterLine()+"nothing was changed; add --execute to apply this plan\n", r.stderr)
@@ -206,6 +206,24 @@ func TestGroupCommands(t *testing.T) {
 		"group reset g --topic u --to end --new": `topic "u" does not exist (TOPIC_NOT_FOUND)`,
 		"group reset g --topic t --to then":      `usage: --to "then" must be beginning, end, an offset, -10 for the last ten records, a time such as 2026-01-31 or 2026-01-31T12:00:00Z, or a duration such as 1h for an hour ago`,
 	})
+}
+
+func TestLagOfAPartitionWithoutACommitIsUnknown(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "t", "--partitions", "2")
+	s.ok("a\nb\nc\n", "produce", "t", "--partition", "1")
+	s.ok("", "consume", "t", "--group", "g", "--max", "1")
+	s.ok("d\ne\n", "produce", "t", "--partition", "0")
+	text := s.ok("", "group", "describe", "g")
+	require.Contains(t, text, ", lag unknown (2 to 4; no commit in 1 partition), ")
+	require.Regexp(t, `(?m)^t +0 +- +2 +unknown +- +-$`, text)
+
+	var g groupJSON
+	require.NoError(t, json.Unmarshal([]byte(s.ok("", "group", "describe", "g", "-o", "json")), &g))
+	require.Nil(t, g.Lag)
+	require.Nil(t, g.LagSeconds)
+	require.Equal(t, []*int64{nil, new(int64(2))}, []*int64{g.Partitions[0].Lag, g.Partitions[1].Lag})
+	require.EqualValues(t, 4, g.MaxLag)
 }
 
 func TestGroupDescribeShowsLagInSeconds(t *testing.T) {

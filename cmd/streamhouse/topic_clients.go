@@ -71,7 +71,7 @@ func topicUsers(clients []client.ClientInfo, topic string) (writers, readers []t
 	return writers, readers
 }
 
-// indirectUsers returns the clients that have neither written nor read a topic: those that have used an earlier topic with
+// indirectUsers returns the clients that have neither written nor read a topic: the users of an earlier topic with
 // its name, and those that have only named it. The latter omit this command, which has just looked the topic up.
 func indirectUsers(clients []client.ClientInfo, topic string) (earlier, naming []topicUser) {
 	for _, c := range clients {

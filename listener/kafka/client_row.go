@@ -17,7 +17,7 @@ const (
 	softwareEntryBytes    = 160
 	// maxSoftwareBytes limits the name and the version that a connection keeps. Each may be as large as a request.
 	maxSoftwareBytes = 120
-	// maxNamedTopics limits the topics of a request that counts for each of them. A tool that surveys the cluster names more.
+	// maxNamedTopics limits the topics of a request that counts for each of them. Monitoring tools name more.
 	maxNamedTopics = 100
 )
 
