@@ -7,6 +7,7 @@ import (
 	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/fetch"
+	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
@@ -34,9 +35,12 @@ type ResetRequest struct {
 
 // ResetPlan lists the offsets that a reset would commit.
 type ResetPlan struct {
-	Topic   string `json:"topic" example:"orders" doc:"The name of the topic."`
-	Moves   []Move `json:"moves" doc:"The changes, sorted by partition."`
-	Members int    `json:"members" doc:"The number of members of the group. Unless it is 0, committing the offsets fails with GROUP_NOT_EMPTY."`
+	Topic         string `json:"topic" example:"orders" doc:"The name of the topic."`
+	Moves         []Move `json:"moves" doc:"The changes, sorted by partition."`
+	Members       int    `json:"members" doc:"The number of members of the group. Unless it is 0, committing the offsets fails with GROUP_NOT_EMPTY."`
+	TopicUUID     string `json:"topic_uuid" format:"uuid" doc:"The topic's uuid, for if_id."`
+	GroupRevision string `json:"group_revision" doc:"The revision of the group, for if_revision."`
+	Allowed       bool   `json:"allowed" doc:"Whether the caller has the permissions to commit the offsets."`
 }
 
 // Move is the change to the committed offset of one partition.
@@ -123,11 +127,20 @@ func (s *Server) planReset(ctx context.Context, in *planResetInput) (*ResetPlan,
 	if r.Partition != nil {
 		reset.Partitions = []int32{*r.Partition}
 	}
+	revision, err := s.admin.GroupRevision(ctx, in.Group)
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.locator.FindTopic(ctx, access.Describe, r.Topic)
+	if err != nil {
+		return nil, err
+	}
 	plan, err := s.admin.PlanReset(ctx, reset)
 	if err != nil {
 		return nil, err
 	}
-	out := &ResetPlan{Topic: plan.Topic, Members: plan.Members}
+	out := &ResetPlan{Topic: plan.Topic, Members: plan.Members, TopicUUID: t.ID(), GroupRevision: revision}
+	out.Allowed = s.auth.Allows(ctx, access.Read, access.Group(in.Group)) && s.auth.Allows(ctx, access.Read, access.Topic(t.Name))
 	for _, m := range plan.Moves {
 		out.Moves = append(out.Moves, Move{Partition: m.Partition, From: (*Offset)(m.From), To: Offset(m.To)})
 	}

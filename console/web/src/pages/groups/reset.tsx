@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { api, request } from "../../api/client";
+import { api, ApiError, request } from "../../api/client";
 import type { Group, Move, ResetPlan } from "../../api/schema";
 import { ActionForm, DialogButton, focusOnMount } from "../../components/dialog";
 import { NumberInput, Select, type Values } from "../../components/form";
@@ -38,9 +38,10 @@ function Steps({ group, onClose, onDone }: { group: Group; onClose: () => void; 
   const [topic, setTopic] = useState(group.partitions[0]?.topic ?? "");
   const [to, setTo] = useState<keyof typeof targets>("start");
   const [plan, setPlan] = useState<ResetPlan>();
-  const members = group.members.length > 0 && (
+  const memberCount = plan?.members ?? group.members.length;
+  const members = memberCount > 0 && (
     <p class="notice warning">
-      The group has {plural(group.members.length, "member")}. Stop its consumers before you apply a reset.
+      The group has {plural(memberCount, "member")}. Stop its consumers before you apply a reset.
     </p>
   );
 
@@ -54,7 +55,9 @@ function Steps({ group, onClose, onDone }: { group: Group; onClose: () => void; 
         timestamp_ms: to === "timestamp" ? new Date(values.text("time")).getTime() : undefined,
       };
       const params = { path: { group: group.name } };
-      setPlan(await request((signal) => api.POST("/groups/{group}/reset-plan", { params, body, signal })));
+      const planned = await request((signal) => api.POST("/groups/{group}/reset-plan", { params, body, signal }));
+      if (!planned.allowed) throw new ApiError("PERMISSION_DENIED", `a reset needs the permission to read ${topic}`);
+      setPlan(planned);
     };
     return (
       <ActionForm key="choose" submitLabel="Show the plan" onSubmit={preview} onCancel={onClose}>
@@ -69,7 +72,8 @@ function Steps({ group, onClose, onDone }: { group: Group; onClose: () => void; 
   }
 
   const apply = async (): Promise<void> => {
-    const params = { path: { group: group.name, topic: plan.topic }, query: { reset: true } };
+    const query = { reset: true, if_id: plan.topic_uuid, if_revision: plan.group_revision };
+    const params = { path: { group: group.name, topic: plan.topic }, query };
     const body = { offsets: plan.moves.map((m) => ({ partition: m.partition, offset: m.to })) };
     await request((signal) => api.PUT("/groups/{group}/offsets/{topic}", { params, body, signal }));
     onClose();
