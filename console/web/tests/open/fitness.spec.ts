@@ -24,7 +24,7 @@ test("the overview names a sick node, and lifts a cordon", async ({ page }) => {
   await expect(stat(page, "Upload backlog")).toHaveText("–");
   await audit(page, "a sick node");
 
-  const response = page.waitForResponse("**/api/v1/cluster/nodes/n3/uncordon");
+  const response = page.waitForResponse("**/api/v1/cluster/nodes/n3/uncordon?*");
   await button(await openDialog(page, "Uncordon n3"), "Uncordon").click();
   expect((await response).ok()).toBe(true);
 });
