@@ -20,7 +20,7 @@ func TestManageUsersAndTokens(t *testing.T) {
 	require.Equal(t, created.Token.CreatedMs+3_600_000, created.Token.ExpiresMs)
 
 	first := call[UserList](f, http.MethodGet, "/users?limit=1", "")
-	require.Equal(t, []User{{Name: "alice", Admin: true, HasPassword: true, Tokens: []Token{created.Token}}}, first.Users)
+	require.Equal(t, []User{{Name: "alice", ID: first.Users[0].ID, Admin: true, HasPassword: true, Tokens: []Token{created.Token}}}, first.Users)
 	require.Equal(t, 2, first.Total)
 
 	f.do(http.MethodDelete, "/tokens/"+created.Secret, "").requireError(http.StatusBadRequest, "INVALID_FIELD")

@@ -32,7 +32,7 @@ func (f *fixture) requireRejected(guard string, requests ...string) {
 
 func TestEveryChangeOfANamedObjectHasAGuard(t *testing.T) {
 	unguarded := []string{
-		"ContinueRecords", "PlanReset", "VerifyMirror", // They change nothing.
+		"ContinueRecords", "ContinueSearch", "PlanReset", "VerifyMirror", // They change nothing.
 		"CancelMove", "DeleteToken", "DeleteTopicPermanently", "SettleRecords", "TransferLeader", // They take an id.
 		"ReceiveRecords", // A worker serves whichever queue has the name.
 	}

@@ -39,7 +39,7 @@ test("the list and a bookmark lead to the restore of a deleted topic", async ({ 
   await audit(page, "the bookmark of a deleted topic");
 
   await page.setViewportSize(phone);
-  await link(page, "1 more had this name.").click();
+  await link(page, "See all 2 of this name.").click();
   const rows = page.getByRole("row", { name: /^slip/ });
   await expect(rows).toHaveCount(2);
   const [newer, older] = await rows.getByRole("cell", { name: /^slip/ }).allInnerTexts();

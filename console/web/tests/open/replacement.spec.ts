@@ -1,6 +1,6 @@
 // A dialog acts on the object that it has described, even if another one has taken the name since.
 import type { Locator, Page } from "@playwright/test";
-import type { Group, Queue, Topic, UserList } from "../../src/api/schema";
+import type { Cluster, Group, Queue, Topic, UserList } from "../../src/api/schema";
 import { api, createTopic, produce } from "../cluster";
 import { audit, button, cells, confirm, expect, field, openDialog, stat, test, visit } from "../page";
 
@@ -139,6 +139,7 @@ test("the dialogs of a queue spare its successor", async ({ page }) => {
     await visit(page, "queues/runner/configs");
     await expect(stat(page, "Ready")).toHaveText("1");
     const dialog = await openDialog(page, opener);
+    if (name) await expect(dialog).toContainText("It discards 1 unsettled job");
     await api("DELETE", "/queues/runner");
     await create();
     const { revision } = await api<Queue>("GET", "/queues/runner");
@@ -170,4 +171,23 @@ test("the deletion of a user spares its successor", async ({ page }) => {
   await expectRejected(dialog, "Delete", "temp");
   expect((await api<UserList>("GET", "/users")).users).toContainEqual(expect.objectContaining({ name: "temp" }));
   await api("DELETE", "/users/temp");
+});
+
+test("saving a user keeps a change that the dialog has not shown", async ({ page }) => {
+  await api("POST", "/users", { name: "banned" });
+  await visit(page, "access/users");
+  const dialog = await openDialog(page, "Edit banned");
+  await api("PATCH", "/users/banned", { disabled: true });
+  await confirm(dialog, "banned", "Save");
+  await expect(page.getByRole("row", { name: /^banned/ })).toContainText("disabled");
+  await api("DELETE", "/users/banned");
+});
+
+test("the dialog of a node spares another node of its name", async ({ page }) => {
+  // The page sees the membership of a node that has been removed, and whose name has joined again.
+  const cluster = await api<Cluster>("GET", "/cluster");
+  const json = { ...cluster, nodes: cluster.nodes.map((n) => ({ ...n, membership_id: "999" })) };
+  await page.route("**/api/v1/cluster", (route) => route.fulfill({ json }));
+  await visit(page, "");
+  await expectRejected(await openDialog(page, "Cordon n2"), "Cordon");
 });

@@ -71,7 +71,10 @@ export function Users({ cursor }: { cursor?: string }): VNode {
 function UserActions({ user, onDone }: { user: User; onDone: () => void }): VNode {
   const params = { path: { user: user.name }, query: { if_id: user.id } };
   const alter = (values: Values): Promise<unknown> => {
-    const body = { admin: values.checked("admin"), disabled: values.checked("disabled") };
+    // A flag that the viewer has left alone must not revert a change that someone else has made meanwhile.
+    const changed = (flag: "admin" | "disabled"): boolean | undefined =>
+      values.checked(flag) === user[flag] ? undefined : values.checked(flag);
+    const body = { admin: changed("admin"), disabled: changed("disabled") };
     return request((signal) => api.PATCH("/users/{user}", { params, body, signal }));
   };
   return (

@@ -33,9 +33,7 @@ export function GroupPage({ name }: { name: string }): VNode {
         </>
       }
     >
-      {(g?.undoable ?? group.error?.reason === "GROUP_NOT_FOUND") && (
-        <UndoNotice key={g?.undoable?.time_ms} group={name} onDone={group.reload} />
-      )}
+      {(g?.undoable ?? group.error?.reason === "GROUP_NOT_FOUND") && <UndoNotice group={name} onDone={group.reload} />}
       <Loaded resource={group}>
         {(g) => (
           <>

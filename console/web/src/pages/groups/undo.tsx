@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { api, ApiError, request } from "../../api/client";
-import { useResource } from "../../api/resource";
+import { pollMs, useResource } from "../../api/resource";
 import type { GroupChange, UndoMove, UndoPreview } from "../../api/schema";
 import { ActionForm, DialogButton } from "../../components/dialog";
 import { Select } from "../../components/form";
@@ -45,7 +45,15 @@ interface UndoProps {
  */
 export function UndoNotice({ group, named, onDone }: UndoProps & { named?: boolean }): VNode | null {
   const params = { path: { group } };
-  const plan = useResource([group], (signal) => api.GET("/groups/{group}/undo-plan", { params, signal }), 0);
+  const plan = useResource(
+    [group],
+    (signal) => api.GET("/groups/{group}/undo-plan", { params, signal }),
+    (found) => (found ? pollMs : 0),
+  );
+  const done = (): void => {
+    plan.reload();
+    onDone();
+  };
   if (plan.error && nothingToOffer.includes(plan.error.reason)) return null;
   const change = plan.data?.changes[0];
   if (!change) return <Unchecked resource={plan} what="whether a change can be undone" />;
@@ -58,7 +66,7 @@ export function UndoNotice({ group, named, onDone }: UndoProps & { named?: boole
       )}
       {describe(change)} can be undone until {dateTime(change.expires_ms)}.{" "}
       {plan.data?.allowed ? (
-        <DialogButton label="Undo">{(close) => <Preview group={group} onDone={onDone} onClose={close} />}</DialogButton>
+        <DialogButton label="Undo">{(close) => <Preview group={group} onDone={done} onClose={close} />}</DialogButton>
       ) : (
         "That needs the permission to read the group and its topics."
       )}

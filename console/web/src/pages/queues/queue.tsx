@@ -6,7 +6,7 @@ import { Action } from "../../components/dialog";
 import { oneOf } from "../../components/form";
 import { Page, Stat, Stats, Tabs } from "../../components/layout";
 import { Loaded } from "../../components/states";
-import { count } from "../../format";
+import { count, plural } from "../../format";
 import { href, navigate } from "../../router";
 import { lagTime } from "../groups/badges";
 import { Configs } from "./configs";
@@ -47,6 +47,7 @@ export function QueuePage(props: { name: string; tab?: string; query: URLSearchP
                 This permanently deletes the queue, its progress and its configs. The records and dead letters stay in
                 their topics. Its Kafka consumers must be stopped first.
               </p>
+              <LostJobs queue={q} />
             </Action>
           )}
         </>
@@ -75,6 +76,17 @@ export function QueuePage(props: { name: string; tab?: string; query: URLSearchP
         )}
       </Loaded>
     </Page>
+  );
+}
+
+function LostJobs({ queue: q }: { queue: Queue }): VNode | null {
+  const unsettled = stateNames.reduce((sum, state) => sum + q.counts[state], 0);
+  const incomplete = known(q, 0) === undefined;
+  if (unsettled === 0 && !incomplete) return null;
+  return (
+    <p class="notice bad">
+      It discards {incomplete ? "an unknown number of unsettled jobs" : plural(unsettled, "unsettled job")}.
+    </p>
   );
 }
 

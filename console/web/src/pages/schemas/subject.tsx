@@ -96,17 +96,17 @@ function Delete(props: { details: SubjectDetails; version?: number; onDone: () =
   );
 }
 
-/** useVersion does not poll, because a schema never changes. */
-function useVersion(subject: string, version: number): Resource<VersionDetails> {
+/** useVersion does not poll. A version has another schema only after its subject has been replaced. */
+function useVersion({ subject, revision }: SubjectDetails, version: number): Resource<VersionDetails> {
   const params = { query: { subject, version } };
-  return useResource([params], (signal) => api.GET("/subjects/versions", { params, signal }), 0);
+  return useResource([params, revision], (signal) => api.GET("/subjects/versions", { params, signal }), 0);
 }
 
 function Content(props: { subject: SubjectDetails; query: URLSearchParams; onChange: () => void }): VNode {
   const { subject: s, query, onChange } = props;
   const number = Number(query.get("version")) || s.latest.version;
   const compared = Number(query.get("from")) || undefined;
-  const version = useVersion(s.subject, number);
+  const version = useVersion(s, number);
   const deleted = s.versions.find((v) => v.version === number)?.deleted ?? version.data?.deleted;
   // The oldest version has no predecessor, so its changes are those that lead to the next one.
   const older = s.versions.find((v) => v.version < number)?.version;
@@ -172,7 +172,7 @@ function Comparison(props: {
   after: Resource<VersionDetails>;
 }): VNode {
   const { subject, from, to, after } = props;
-  const before = useVersion(subject.subject, from);
+  const before = useVersion(subject, from);
   const numbers = [from, to, ...subject.versions.map((v) => v.version)];
   const options = Object.fromEntries(numbers.map((n) => [n, `Version ${n}`]));
   return (

@@ -27,13 +27,13 @@ function FromTrash({ name, succeeded }: Props): VNode | null {
   const canRestore = useCan("alter_cluster");
   const topic = trash.data?.topics[0];
   if (!topic) return succeeded ? null : <Unchecked resource={trash} what="the deleted topics" />;
-  const earlier = (trash.data?.total ?? 1) - 1;
+  const total = trash.data?.total ?? 1;
   return (
     <div class="notice">
       {succeeded ? "An earlier topic" : "The topic"} <code>{name}</code> ({shortId(topic)}) was deleted by{" "}
       <Text>{topic.deleted_by}</Text> at <Time ms={topic.deleted_ms} />. {canRestore ? "You" : "An administrator"} can
       restore it until <Time ms={topic.expires_ms} />.{" "}
-      {earlier > 0 && <a href={href(["deleted-topics"], { name })}>{earlier} more had this name.</a>}{" "}
+      {total > 1 && <a href={href(["deleted-topics"], { name })}>See all {total} of this name.</a>}{" "}
       {canRestore && <RestoreTopic topic={topic} />}
     </div>
   );

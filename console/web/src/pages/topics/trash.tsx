@@ -22,7 +22,7 @@ const columns: Column<DeletedTopic>[] = [
         </span>
         <p class="muted small narrow-only">
           <code>{shortId(t)}</code>, {bytes(t.size_bytes)}, deleted <Time ms={t.deleted_ms} /> by{" "}
-          <Text>{t.deleted_by}</Text>
+          <Text>{t.deleted_by}</Text>, restorable until <Time ms={t.expires_ms} />
         </p>
       </>
     ),
@@ -32,7 +32,7 @@ const columns: Column<DeletedTopic>[] = [
   { title: "By", secondary: true, cell: (t) => <Text>{t.deleted_by}</Text> },
   { title: "Partitions", kind: "number", secondary: true, cell: (t) => count(t.partitions) },
   { title: "Size", kind: "number", secondary: true, cell: (t) => bytes(t.size_bytes) },
-  { title: "Restorable until", cell: (t) => <Time ms={t.expires_ms} /> },
+  { title: "Restorable until", secondary: true, cell: (t) => <Time ms={t.expires_ms} /> },
 ];
 
 function describeWindow({ undelete_window_ms: ms }: DeletedTopicList): string {
