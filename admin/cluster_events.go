@@ -43,8 +43,8 @@ func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListCl
 	return out, nil
 }
 
-// FindEvents collects the events of all nodes and returns the newest ones that match. A limit of 0 means 100. The result
-// omits the events about resources that the caller may not describe. It does not need a metadata leader.
+// FindEvents collects the events of all nodes and returns the newest ones that match. A limit of 0 means 100. The
+// result omits the events about resources that the caller may not describe. It does not need a metadata leader.
 //
 // Kafka clients may use group names that are not valid UTF-8. Neither protobuf nor JSON can carry them, so "?" replaces
 // the invalid bytes.

@@ -131,9 +131,9 @@ func (a *Admin) DeleteTopicWithExpiry(ctx context.Context, name string) (TopicDe
 	return topicDeletionFrom(res.GetUuid(), res.GetExpiresMs()), err
 }
 
-// DeleteTopicByID is like [Admin.DeleteTopicWithExpiry] for the topic with a [Topic.ID], so it spares another topic that
-// has taken the name. It returns [ErrTopicNotFound] if the topic has been deleted. A node that runs an older version
-// rejects the request, and deletes nothing.
+// DeleteTopicByID is like [Admin.DeleteTopicWithExpiry] for the topic with a [Topic.ID], so it spares another topic
+// that has taken the name. It returns [ErrTopicNotFound] if the topic has been deleted. A node that runs an older
+// version rejects the request, and deletes nothing.
 func (a *Admin) DeleteTopicByID(ctx context.Context, id uuid.UUID) (TopicDeletion, error) {
 	res, err := request(ctx, a.c, nonIdempotent, api.DeleteTopic, &streamhousev1.DeleteTopicRequest{Uuid: id[:]})
 	return topicDeletionFrom(res.GetUuid(), res.GetExpiresMs()), err

@@ -20,7 +20,9 @@ func (t Target) CommitOffsets(ctx context.Context, group string, committer group
 
 // CommitExternal is like CommitOffsets for a client that is not a member; see group.Coordinator.CommitExternal.
 func (t Target) CommitExternal(ctx context.Context, name string, c group.ExternalCommit) (previous []group.Offset, err error) {
-	req := &nodev1.CommitOffsetsRequest{Shard: t.Shard, Group: name, Offsets: offsetsToProto(c.Offsets), IsReset: c.Reset, Revision: c.Revision}
+	req := &nodev1.CommitOffsetsRequest{
+		Shard: t.Shard, Group: name, Offsets: offsetsToProto(c.Offsets), IsReset: c.Reset, Revision: c.Revision,
+	}
 	res, err := send(ctx, t, req, nodev1.NodeServiceClient.CommitOffsets, (*service).CommitOffsets)
 	return offsetsFromProto(res.GetPrevious()), err
 }
