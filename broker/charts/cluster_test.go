@@ -248,6 +248,30 @@ func TestQuantilesOfAConstantDelay(t *testing.T) {
 	})
 }
 
+func TestFiguresAreUnknownWithoutTheirLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
+		for i, n := range c.nodes() {
+			n.cfg.Shards = func() []uint32 { return []uint32{0, 1, 2} }
+			n.cfg.Leads = func(shard uint32) bool { return int(shard) == i }
+		}
+		c.n1.set(openTransactions, sampling.Key{}, 0)
+		c.n1.set(partitionLag, sampling.Key{Topic: "orders", Group: "billing"}, 5)
+		c.n1.set(undeliveredMarkers, sampling.Key{}, 7)
+		c.n1.set(overdueTransactions, sampling.Key{}, 0)
+		expect := func(zero, lag float32) {
+			c.run(1, func() {})
+			require.Equal(t, last{"transactions": zero}, c.latest("producer", "open-transactions", Request{}))
+			require.Equal(t, last{"p50": zero, "p95": zero, "p99": zero}, c.latest("overview", "producer-latency", Request{}))
+			require.Equal(t, last{"undelivered markers": 7, "overdue": zero}, c.latest("producer", "delayed-transactions", Request{}))
+			require.Equal(t, last{"records": lag}, c.latest("consumer", "max-lag", Request{}))
+		}
+		expect(0, 5)
+		c.n3.cfg.Leads = func(uint32) bool { return false }
+		expect(null, null)
+	})
+}
+
 func TestFieldThatANodeLacksIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)

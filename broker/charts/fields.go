@@ -203,7 +203,11 @@ var (
 	mirrorLag   = metricField(&schema{kind: maxGauge}, "mirror_lag_seconds", "mirror")
 )
 
-var ledPartitions = addField(&schema{kind: sumGauge}, Field{id: "led_partitions"})
+var (
+	ledPartitions = addField(&schema{kind: sumGauge}, Field{id: "led_partitions"})
+	ledShards     = addField(&schema{kind: sumGauge}, Field{id: "led_shards"})
+	allShards     = addField(&schema{kind: maxGauge}, Field{id: "shards"})
+)
 
 // The increase of a counter in the preceding hour is sampled as a gauge. Computing it for the oldest point of a chart
 // would otherwise take two hours of samples.

@@ -88,6 +88,34 @@ func perMinute(q *query) *query {
 	return q
 }
 
+// ifAllShardsLed makes the values of a query unknown while the samples lack the leader of a shard. A sum or a maximum over
+// the other shards would look healthy.
+func ifAllShardsLed(q *query) *query { return withoutLeader(q, func(float32) bool { return false }) }
+
+// zeroIfAllShardsLed is like ifAllShardsLed, but keeps the values above 0. It is for an age, which is then a lower limit,
+// and for a latency, whose lack of observations does not mean that the cluster is idle.
+func zeroIfAllShardsLed(q *query) *query {
+	return withoutLeader(q, func(v float32) bool { return v > 0 })
+}
+
+// withoutLeader removes the values that keep rejects from the points that lack the leader of a shard.
+func withoutLeader(q *query, keep func(v float32) bool) *query {
+	draw, n := q.draw, len(q.fields)
+	q.fields = append(q.fields, ledShards, allShards)
+	q.draw = func(in []*result) []Series {
+		lines, led, all := draw(in[:n]), in[n].total(), in[n+1].total()
+		for _, line := range lines {
+			for i, v := range line.Values {
+				if (isAbsent(led[i]) || led[i] < all[i]) && !keep(v) {
+					line.Values[i] = absent
+				}
+			}
+		}
+		return lines
+	}
+	return q
+}
+
 // withoutEmpty removes the counters that are never above 0, and the gauges that never exist.
 func withoutEmpty(k kind, lines []Series) []Series {
 	return slices.DeleteFunc(lines, func(s Series) bool {

@@ -38,6 +38,8 @@ type SamplerConfig struct {
 	Registry *Registry
 	// Leads reports whether this node is the leader of a shard.
 	Leads func(shard uint32) bool
+	// Shards returns the shards of the cluster that should have a leader.
+	Shards func() []uint32
 	// LedPartitions returns the number of partitions in the shards that this node leads.
 	LedPartitions func() int
 	// Topics selects the topics that have their own metrics.
@@ -120,6 +122,13 @@ func (s *Sampler) sample(tick int64, covers time.Duration) (collected int) {
 		}
 	}
 	add(ledPartitions, sampling.Key{}, float64(s.cfg.LedPartitions()))
+	shards := s.cfg.Shards()
+	add(allShards, sampling.Key{}, float64(len(shards)))
+	for _, shard := range shards {
+		if s.cfg.Leads(shard) {
+			add(ledShards, sampling.Key{}, 1)
+		}
+	}
 	collected = s.cfg.Registry.sample(add, s.cfg.Leads)
 
 	s.mu.Lock()
