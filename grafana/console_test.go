@@ -81,7 +81,7 @@ type consoleCharts struct {
 		Title  string
 		Series []struct {
 			Name   string
-			Values []float64 // null becomes 0
+			Values []*float64
 		}
 	}
 }
@@ -137,7 +137,7 @@ func consoleViews() (views []consoleView) {
 }
 
 // testConsole compares every series of the console's charts with the result of the Grafana panel over the whole test.
-// The values of quantiles and ratios are left to testConsoleRatios.
+// The values of quantiles and ratios are left to TestFiguresAreTrue.
 func (l *liveTest) testConsole(t *testing.T, n *harness.Node) {
 	t.Helper()
 	pending := consoleViews()
@@ -170,11 +170,16 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, v *consol
 	for i, p := range v.dashboard.Panels {
 		got := make(map[string][]float64)
 		for _, s := range console.Panels[i].Series {
-			got[s.Name] = s.Values
+			got[s.Name] = make([]float64, console.Points)
+			for point, v := range s.Values {
+				if v != nil {
+					got[s.Name][point] = *v
+				}
+			}
 		}
 		for _, q := range p.Targets {
 			exact := q
-			exact.Expr = exactRates(q.Expr)
+			exact.Expr, exact.LegendFormat = exactRates(q.Expr), strings.TrimSuffix(q.LegendFormat, roughLegend)
 			want, err := l.seriesAt(ctx, console, exact, vars)
 			if err != nil {
 				return err
@@ -209,6 +214,24 @@ func exactRates(expr string) string {
 
 var legendLabel = regexp.MustCompile(`{{(\w+)}}`)
 
+// The label and the legend that mark a percentile from the classic buckets.
+const (
+	roughLabel  = "precision"
+	roughLegend = " {{" + roughLabel + "}}"
+)
+
+// legendOf fills in a legend format. Like the console, it drops the separator before an empty last label.
+func legendOf[M ~map[K]V, K, V ~string](format string, labels M) string {
+	return strings.TrimRight(legendLabel.ReplaceAllStringFunc(format, func(label string) string {
+		return string(labels[K(strings.Trim(label, "{}"))])
+	}), " /")
+}
+
+// isRatio reports whether an expression is a quantile or a quotient of rates.
+func isRatio(expr string) bool {
+	return strings.Contains(expr, "histogram_quantile") || strings.Contains(expr, "rate(") && strings.Contains(expr, " / ")
+}
+
 // seriesAt evaluates a query at the points of the console's charts, and returns the series by legend. Missing points
 // are 0.
 func (l *liveTest) seriesAt(ctx context.Context, c *consoleCharts, q grafana.Target, vars map[string]string) (map[string][]float64, error) {
@@ -221,9 +244,7 @@ func (l *liveTest) seriesAt(ctx context.Context, c *consoleCharts, q grafana.Tar
 	}
 	all := make(map[string][]float64)
 	for _, s := range v.(model.Matrix) {
-		legend := strings.TrimSuffix(legendLabel.ReplaceAllStringFunc(q.LegendFormat, func(label string) string {
-			return string(s.Metric[model.LabelName(strings.Trim(label, "{}"))])
-		}), " / ")
+		legend := legendOf(q.LegendFormat, s.Metric)
 		all[legend] = make([]float64, c.Points)
 		for _, p := range s.Values {
 			all[legend][(int64(p.Timestamp)-c.StartMs)/c.StepMs] = float64(p.Value)
@@ -240,7 +261,7 @@ func compareSeries(p *grafana.Panel, expr string, want, got []float64, from int)
 	relative, absolute := 1e-6, 0.0
 	switch {
 	case isRatio(expr):
-		return nil // see testConsoleRatios
+		return nil // see TestFiguresAreTrue
 	case strings.Contains(expr, "rate("):
 		// An event can enter the window of one side a point earlier than that of the other. That changes the sum only
 		// at the start, so the console's sum must lie between Prometheus's sums from the two neighboring points.

@@ -214,7 +214,7 @@ func TestExpressions(t *testing.T) {
 	}
 }
 
-// requireGuarded checks that no denominator can be 0, and that every quantile has a fallback for an empty histogram.
+// requireGuarded checks that no denominator can be 0, and that every quantile drops the NaN of an empty histogram.
 func requireGuarded(t *testing.T, name string, e parser.Expr) {
 	t.Helper()
 	parser.Inspect(e, func(node parser.Node, path []parser.Node) error {
@@ -226,14 +226,9 @@ func requireGuarded(t *testing.T, name string, e parser.Expr) {
 			}
 		case *parser.Call:
 			if x.Func.Name == "histogram_quantile" {
-				require.GreaterOrEqual(t, len(path), 2, "%s is NaN when idle", name)
+				require.NotEmpty(t, path, "%s is NaN when idle", name)
 				comparison, ok := path[len(path)-1].(*parser.BinaryExpr)
 				require.True(t, ok && comparison.Op == parser.GTE, "%s is NaN when idle", name)
-				if _, clamped := path[len(path)-2].(*parser.Call); clamped {
-					path = path[:len(path)-1]
-				}
-				fallback, ok := path[len(path)-2].(*parser.BinaryExpr)
-				require.True(t, ok && fallback.Op == parser.LOR, "%s is NaN when idle", name)
 			}
 		}
 		return nil

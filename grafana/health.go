@@ -1,7 +1,6 @@
 package grafana
 
 import (
-	"fmt"
 	"strconv"
 )
 
@@ -48,9 +47,9 @@ func diagnosisPanels() []Panel {
 		nodeTiles("Stalled Raft groups", "Raft groups that each node leads without making progress. Their writes time out. The fault can also lie with the followers.",
 			style{unit: count, steps: greenThen(threshold(1, "red"))},
 			"max by (node) (streamhouse_raft_groups_stalled)"),
-		nodeTiles("Log write time", "The p99 duration of a write to each node's disk, including the fsync, or the age of a write that has been pending for more than a second.",
+		markRough(nodeTiles("Log write time", "The p99 duration of a write to each node's disk, including the fsync, or the age of a write that has been pending for more than a second.",
 			style{unit: seconds, steps: greenThen(threshold(0.1, "orange"), threshold(0.512, "red"))},
-			"("+logWriteTime("")+") and "+targets+" == 1"),
+			"("+logWriteTime("")+") and on (node) "+targets+" == 1")),
 		nodeTiles("Free disk", "Space that each node has left above --disk-min-free. At 0, the node rejects writes. It is unknown while the node is down or its disk is unresponsive.",
 			style{unit: bytesUnit, steps: []Step{{Color: "red"}, threshold(1, "orange"), threshold(1<<30, "green")}},
 			"clamp_min(min by (node) (streamhouse_disk_free_bytes - streamhouse_disk_min_free_bytes), 0)"),
@@ -71,8 +70,14 @@ func diagnosisPanels() []Panel {
 // idle, because it counts a write only when it completes.
 func logWriteTime(labels string) string {
 	pending := "max by (node) (streamhouse_log_write_oldest_seconds" + labels + ")"
-	p99 := fmt.Sprintf("histogram_quantile(0.99, %s) >= 0", rate("node, le", "streamhouse_log_write_seconds_bucket"+labels))
-	return firstOf(pending+" > 1", p99, pending)
+	p99 := percentile(99, "node", "streamhouse_log_write_seconds", labels)
+	return firstOf(pending+" > 1", "on (node) ("+p99+")", "on (node) "+pending)
+}
+
+// markRough extends the legend of a panel that shows logWriteTime.
+func markRough(p Panel) Panel {
+	p.Targets[0].LegendFormat += roughLegend
+	return p
 }
 
 var unknown = MappingResult{Text: "Unknown", Color: "orange"}
@@ -87,7 +92,7 @@ func tiles(title, help string, s style, q query) Panel {
 
 // nodeTiles returns a panel with a tile for each node, including the nodes for which expr has no value.
 func nodeTiles(title, help string, s style, expr string) Panel {
-	p := tiles(title, help, s, query{firstOf(expr, "0 * "+targets+" - 1"), "{{node}}"})
+	p := tiles(title, help, s, query{firstOf(expr, "on (node) 0 * "+targets+" - 1"), "{{node}}"})
 	return withNames(ValueNames{"-1": unknown}, p)
 }
 

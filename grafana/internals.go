@@ -39,7 +39,7 @@ func clusterPanels() []Panel {
 			query{"max by (node) (streamhouse_node_recovering" + nodeSelector + ")", "{{node}} recovering"}),
 		graph("Disk latency", "The p99 duration of a log write on each node, or the age of a write that has been pending for more than a second.",
 			style{unit: seconds, steps: greenThen(threshold(0.1, "orange"), threshold(0.5, "red"))},
-			query{logWriteTime(nodeSelector), "{{node}}"}),
+			query{logWriteTime(nodeSelector), "{{node}}" + roughLegend}),
 		graph("Busy nodes", "The resources that the selected nodes' own work saturates. A busy node is healthy, and keeps its leaderships.",
 			style{unit: count, steps: activitySteps()},
 			query{"max by (node, resource) (streamhouse_node_busy" + nodeSelector + ")", "{{node}} {{resource}}"}),
@@ -55,8 +55,8 @@ func raftPanels() []Panel {
 		graph("Raft: commit", "Time from when a leader on the selected nodes accepts an entry until the entry is committed. It is 0 when there are no writes.", disk,
 			commitQuantiles("streamhouse_raft_commit_seconds", nodeSelector)...),
 		graph("Raft: log writes", "The p99 time to write entries to disk, as leader and as follower. It is dominated by the fsync, and directly affects produce latency. Only Disk latency shows a write that never completes.", disk,
-			query{quantile("99", "streamhouse_raft_leader_store_seconds", nodeSelector).expr, "leader"},
-			query{quantile("99", "streamhouse_raft_follower_store_seconds", nodeSelector).expr, "follower"}),
+			quantile(99, "leader", "streamhouse_raft_leader_store_seconds", nodeSelector),
+			quantile(99, "follower", "streamhouse_raft_follower_store_seconds", nodeSelector)),
 		graph("Raft: timeouts", "Elections started after a missed heartbeat, and leaders that lost their quorum, per minute. A few occur whenever a node stops. A steady rate indicates overload or network problems.",
 			style{unit: eventsPerMinute, steps: greenThen(threshold(1, "orange"), threshold(10, "red"))},
 			query{perMinute("kind", "streamhouse_raft_timeouts_total"+nodeSelector), "{{kind}}"}),
@@ -68,7 +68,7 @@ func raftPanels() []Panel {
 			query{perMinute("state", "streamhouse_raft_transitions_total"+nodeSelector), "{{state}}"}),
 		graph("Raft: last contact with followers", "The p99 time since a leader last heard from each voter. If a voter is down, the value grows until the voter returns or is replaced.",
 			style{unit: seconds, steps: greenThen(threshold(0.25, "orange"), threshold(0.5, "red"))},
-			query{ifAllShardsServed(quantile("99", "streamhouse_raft_leader_last_contact_seconds", nodeSelector).expr), "p99"}),
+			query{ifAllShardsServed(quantile(99, "p99", "streamhouse_raft_leader_last_contact_seconds", nodeSelector).expr), "p99" + roughLegend}),
 		graph("Raft: metadata term", "The Raft term of the metadata group. It increases with each election.",
 			style{unit: count, steps: activitySteps()},
 			query{"max by (node) (streamhouse_metadata_term" + nodeSelector + ")", "{{node}}"}),
@@ -77,7 +77,7 @@ func raftPanels() []Panel {
 			query{ifMetadataLed("scalar(max(streamhouse_metadata_commit_index)) - max by (node) (streamhouse_metadata_commit_index" + nodeSelector + ")"), "{{node}}"}),
 		graph("Raft: snapshots", "The p99 duration of a snapshot, or 0 when there are none. A shard snapshot waits for its records to be uploaded, which can take a minute at low throughput.",
 			style{unit: seconds, steps: activitySteps()},
-			quantile("99", "streamhouse_raft_snapshot_seconds", nodeSelector)),
+			quantile(99, "p99", "streamhouse_raft_snapshot_seconds", nodeSelector)),
 	}
 }
 

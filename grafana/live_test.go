@@ -18,6 +18,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/grafana"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/internal/histogram"
 )
 
 // liveTest holds a Prometheus server that scrapes a cluster, and the dashboards to run against it.
@@ -60,7 +61,6 @@ func TestLive(t *testing.T) {
 	t.Run("idle", func(t *testing.T) { l.testIdle(t, lag) })
 
 	t.Run("console", func(t *testing.T) { l.testConsole(t, c.Nodes[1]) })
-	t.Run("console quantiles and ratios", func(t *testing.T) { l.testConsoleRatios(t, c.Nodes[1], w) })
 
 	c.KillAll()
 	t.Run("dead", l.testDead)
@@ -279,7 +279,7 @@ func (l *liveTest) testValues(t *testing.T) {
 				continue
 			}
 			for _, m := range legend.FindAllStringSubmatch(q.LegendFormat, -1) {
-				if !slices.ContainsFunc(v, func(s *model.Sample) bool { return s.Metric[model.LabelName(m[1])] != "" }) {
+				if m[1] != roughLabel && !slices.ContainsFunc(v, func(s *model.Sample) bool { return s.Metric[model.LabelName(m[1])] != "" }) {
 					return fmt.Errorf("no series has the label %s, which the legend uses", m[1])
 				}
 			}
@@ -310,6 +310,10 @@ func (l *liveTest) exportedLabels(t *testing.T) map[string]map[string]bool {
 		}
 		for label := range s {
 			out[name][string(label)] = true
+		}
+		// This Prometheus scrapes a text format. TestFiguresAreTrue queries the native histograms.
+		if base, ok := strings.CutSuffix(name, histogram.SquaresSuffix); ok {
+			out[base+histogram.NativeSuffix] = out[name]
 		}
 	}
 	return out

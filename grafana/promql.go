@@ -2,7 +2,10 @@ package grafana
 
 import (
 	"fmt"
+	"math"
 	"strings"
+
+	"github.com/streamhouse/streamhouse/internal/histogram"
 )
 
 // Every expression must return a correct number while the cluster is idle:
@@ -38,43 +41,75 @@ func rate(by, selector string) string {
 	return fmt.Sprintf("sum by (%s) (rate(%s[$__rate_interval]))", by, selector)
 }
 
-// quantile returns a query for a percentile of the histogram series that match labels. q is the percentile as two
-// digits, such as "99".
-func quantile(q, histogram, labels string) query {
-	return query{
-		expr: fmt.Sprintf("histogram_quantile(0.%s, %s) >= 0 or 0 * %s",
-			q, rate("le", histogram+"_bucket"+labels), rate("", histogram+"_count"+labels)),
-		legend: "p" + q,
+// roughLabel marks a percentile that comes from the classic buckets, and roughLegend shows that mark.
+const (
+	roughLabel  = "precision"
+	roughLegend = " {{" + roughLabel + "}}"
+)
+
+// percentile returns an expression for a percentile of the histogram series that match labels, grouped by the labels in
+// by. It returns nothing without observations. The native histogram is used if Prometheus has it for all those series.
+func percentile(percent int, by, name, labels string) string {
+	q := float64(percent) / 100
+	series := func(suffix string) string { return name + suffix + labels }
+	ifAllHave := func(suffix, expr string) string {
+		return fmt.Sprintf("(%s\nunless on (%s) (%s unless %s))", expr, by, series("_count"), series(suffix))
 	}
+	estimate := func(rates string) string { return fmt.Sprintf("histogram_quantile(%g, %s) >= 0", q, rates) }
+
+	// Interpolating in a classic bucket suits widely spread values, but misses similar ones by up to the bucket's width.
+	// Cantelli's inequality limits the distance of a quantile from the mean, in standard deviations. The median of the
+	// estimate and both limits is the estimate, or the limit that it exceeds.
+	count := rate(by, series("_count"))
+	mean := average(by, name, labels)
+	deviation := fmt.Sprintf("sqrt(abs(%s / clamp_min(%s, 1e-9) - (%s) ^ 2))", rate(by, series(histogram.SquaresSuffix)), count, mean)
+	limit := func(sign string, odds float64) string {
+		return labeled(fmt.Sprintf("%s %s %.3g * %s", mean, sign, math.Sqrt(odds), deviation), "limit", sign)
+	}
+	limits := ifAllHave(histogram.SquaresSuffix, "("+firstOf(limit("-", (1-q)/q), limit("+", q/(1-q)))+")")
+	classic := estimate(rate(strings.TrimPrefix(by+", le", ", "), series("_bucket")))
+	rough := fmt.Sprintf("quantile by (%s) (0.5, %s)\nand %s > 0", by, firstOf(classic, limits), count)
+
+	native := ifAllHave(histogram.NativeSuffix, estimate(rate(by, series(histogram.NativeSuffix))))
+	return firstOf(native, "on ("+by+") "+labeled(rough, roughLabel, "(rough)"))
 }
 
-func quantiles(histogram, labels string) []query {
-	return []query{quantile("50", histogram, labels), quantile("95", histogram, labels), quantile("99", histogram, labels)}
+// labeled adds a label to the series of an expression.
+func labeled(expr, label, value string) string {
+	return fmt.Sprintf(`label_replace(%s, %q, %q, "", "")`, expr, label, value)
+}
+
+// quantile returns a query for a percentile of the histogram series that match labels.
+func quantile(percent int, legend, name, labels string) query {
+	return query{firstOf(percentile(percent, "", name, labels), "on () 0 * "+rate("", name+"_count"+labels)), legend + roughLegend}
+}
+
+func quantiles(name, labels string) []query {
+	return []query{quantile(50, "p50", name, labels), quantile(95, "p95", name, labels), quantile(99, "p99", name, labels)}
 }
 
 // commitQuantiles is like quantiles for a latency that is observed only on success. During an outage, the lack of
 // observations does not mean that the cluster is idle, so the result does not fall back to 0.
-func commitQuantiles(histogram, labels string) []query {
-	queries := quantiles(histogram, labels)
+func commitQuantiles(name, labels string) []query {
+	queries := quantiles(name, labels)
 	for i, q := range queries {
 		queries[i].expr = ifAllShardsServed(q.expr) + "\nunless on () streamhouse_raft_groups_stalled > 0"
 	}
 	return queries
 }
 
-// sizeQuantiles is like quantiles for sizes of at least 1. Prometheus would interpolate the first bucket from 0.
-func sizeQuantiles(histogram, labels string) []query {
-	queries := quantiles(histogram, labels)
+// sizeQuantiles is like quantiles for whole numbers.
+func sizeQuantiles(name, labels string) []query {
+	queries := quantiles(name, labels)
 	for i, q := range queries {
-		estimate, idle, _ := strings.Cut(q.expr, " or ")
-		queries[i].expr = firstOf("clamp_min("+estimate+", 1)", idle)
+		queries[i].expr = "round(" + q.expr + ")"
 	}
 	return queries
 }
 
 // average returns an expression for the mean of the histogram series that match labels.
-func average(by, histogram, labels string) string {
-	return fmt.Sprintf("%s / clamp_min(%s, 1e-9)", rate(by, histogram+"_sum"+labels), rate(by, histogram+"_count"+labels))
+func average(by, name, labels string) string {
+	return fmt.Sprintf("%s / clamp_min(%s, 1e-9)", rate(by, name+"_sum"+labels), rate(by, name+"_count"+labels))
 }
 
 // perMinute is like rate, but per minute, which is easier to read for rare events.

@@ -195,13 +195,6 @@ func TestSkippedOffsetsAreNoThroughput(t *testing.T) {
 		}})
 }
 
-func TestBatchesHaveAtLeastOneRecord(t *testing.T) {
-	requirePanels(t, `
-		producer_batch_size_bucket{le="1"} 0+1
-		producer_batch_size_bucket{le="+Inf"} 0+1`,
-		map[string]samples{"Batch sizes": {"": 1}})
-}
-
 func TestPausedMirrorHasNotCaughtUp(t *testing.T) {
 	requirePanels(t, `
 		mirror_lag_seconds{mirror="paused"} 0

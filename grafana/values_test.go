@@ -1,12 +1,15 @@
 package grafana_test
 
 import (
+	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
@@ -75,6 +78,48 @@ func TestThroughputCountsEachRecordOnce(t *testing.T) {
 	runPromtool(t, input, checks)
 }
 
+// Without native histograms, the standard deviation corrects the estimate for a constant load. It must leave that of a
+// spread load intact.
+func TestPercentilesFromClassicBuckets(t *testing.T) {
+	spread := make([]float64, 256)
+	for i := range spread {
+		spread[i] = float64(i + 1)
+	}
+	var input, checks []fields
+	for i, values := range [][]float64{{1}, {2}, {5}, {17}, {64}, {100}, {257}, {260, 261, 262, 263, 264}, {100_000}, spread} {
+		for title, h := range map[string]struct {
+			name         string
+			unit, factor float64
+		}{
+			"Batch sizes": {"producer_batch_size", 1, 4}, "PUT latency": {"s3_latency_seconds", 0.001, 2},
+		} {
+			observe := func(suffix, le string, f func(v float64) float64) {
+				perSecond := 0.0
+				for _, v := range values {
+					perSecond += f(v * h.unit)
+				}
+				series := fmt.Sprintf(`streamhouse_%s_%s{node="%d",operation="PUT",le=%q}`, h.name, suffix, i, le)
+				input = append(input, fields{"series": series, "values": fmt.Sprintf("0+%.9fx60", perSecond)})
+			}
+			observe("count", "", func(float64) float64 { return 1 })
+			observe("sum", "", func(v float64) float64 { return v })
+			observe("squares_total", "", func(v float64) float64 { return v * v })
+			for _, bound := range append(prometheus.ExponentialBuckets(h.unit, h.factor, 9), math.Inf(1)) {
+				observe("bucket", fmt.Sprint(bound), func(v float64) float64 { return min(math.Floor(bound/v), 1) })
+			}
+			vars := withBuiltinVars(map[string]string{"topic": ".*", "node": fmt.Sprint(i)})
+			for j, q := range []float64{0.5, 0.95, 0.99} {
+				want := values[int(q*float64(len(values)))] * h.unit
+				checks = append(checks, fields{
+					"expr":      fmt.Sprintf("abs((%s) / %g - 1) <= bool %g", expandVars(panelOf(t, title).Targets[j].Expr, vars), want, percentileTolerance),
+					"eval_time": "60s", "exp_samples": []fields{{"labels": `{precision="(rough)"}`, "value": 1}},
+				})
+			}
+		}
+	}
+	runPromtool(t, input, checks)
+}
+
 type fields = map[string]any
 
 // runPromtool evaluates checks on series that have one sample per second.
@@ -90,11 +135,16 @@ func runPromtool(t *testing.T, input, checks []fields) {
 
 func exprOf(t *testing.T, title string) string {
 	t.Helper()
+	return panelOf(t, title).Targets[0].Expr
+}
+
+func panelOf(t *testing.T, title string) grafana.Panel {
+	t.Helper()
 	for _, d := range flatDashboards() {
 		if i := slices.IndexFunc(d.Panels, func(p grafana.Panel) bool { return p.Title == title }); i >= 0 {
-			return d.Panels[i].Targets[0].Expr
+			return d.Panels[i]
 		}
 	}
 	t.Fatalf("no panel has the title %q", title)
-	return ""
+	return grafana.Panel{}
 }

@@ -37,14 +37,20 @@ var groupByTopic = map[string]string{"orders": "workers", "clicks": "billing"}
 // mirroredTopic is the only topic at the source of the mirror.
 const mirroredTopic = "legacy"
 
-func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *harness.Prometheus) *workload {
+// registerKeySchema returns the ID of a new schema for the keys of the topic orders.
+func registerKeySchema(t *testing.T, c *harness.Cluster) (id int32) {
 	t.Helper()
-	w := &workload{cluster: c, txns: transactionLoad{addrs: kafkaAddrs}}
 	harness.Eventually(t, time.Minute, "the schema of the keys is registered", func(ctx context.Context) error {
 		version, err := c.Nodes[0].RegisterAvro(ctx, "orders-key", `"int"`)
-		w.keySchema = version.ID
+		id = version.ID
 		return err
 	})
+	return id
+}
+
+func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *harness.Prometheus) *workload {
+	t.Helper()
+	w := &workload{cluster: c, txns: transactionLoad{addrs: kafkaAddrs}, keySchema: registerKeySchema(t, c)}
 	c.CreateTopic("orders", 3, map[string]string{"confluent.key.schema.validation": "true"})
 	// The topic has a dirty ratio, but that cannot exceed 1. No record is removed, so the lag of its group keeps growing.
 	c.CreateTopic("clicks", 3, map[string]string{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1"})
@@ -106,28 +112,6 @@ func (w *workload) write(ctx context.Context) {
 			_ = w.producer.Produce(ctx, &client.Record{Topic: topic, Key: key, Value: make([]byte, 200)}, nil)
 		}
 	}
-}
-
-// burst briefly resumes a stopped workload, to give every quantile and ratio some events. It ignores failed requests,
-// because the caller repeats it until it has had that effect.
-func (w *workload) burst(ctx context.Context) error {
-	var err error
-	if w.producer, err = client.NewProducer(w.cluster.Client(client.Config{}), client.ProducerConfig{}); err != nil {
-		return err
-	}
-	w.failUploads(ctx)
-	for range 9 {
-		w.write(ctx)
-		w.txns.commitOrAbort(ctx)
-	}
-	_ = w.producer.Close(ctx)
-	for _, n := range w.cluster.Nodes { // The newest segments miss the cache, and the oldest hit it.
-		ends, _ := n.HighWatermarks(ctx, "clicks")
-		for partition, end := range ends {
-			_ = n.Read(ctx, "clicks", partition, 0, end, func(*streamhousev1.ConsumedRecord) error { return nil })
-		}
-	}
-	return nil
 }
 
 // readOldRecords reads the start of each topic from each node, with and without a group.

@@ -23,8 +23,9 @@ type transactionLoad struct {
 	started int
 }
 
-func (l *transactionLoad) newProducer(id string) (*kgo.Client, error) {
-	return kgo.NewClient(kgo.SeedBrokers(l.addrs...), kgo.DialTLSConfig(harness.ClientTLS()), kgo.TransactionalID(id), kgo.DefaultProduceTopic("orders"))
+func (l *transactionLoad) newProducer(id string, opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append(opts,
+		kgo.SeedBrokers(l.addrs...), kgo.DialTLSConfig(harness.ClientTLS()), kgo.TransactionalID(id), kgo.DefaultProduceTopic("orders"))...)
 }
 
 // begin starts a transaction and writes a record in it.
