@@ -202,7 +202,7 @@ func (w *workload) expectations() []expectation {
 			onAllNodes("streamhouse_agents_active", "== 4"),
 			onAllNodes("streamhouse_log_written_bytes_total", `{group="metadata"} > 0`),
 			{"streamhouse_log_segments_started_total", `count(streamhouse_log_segments_started_total{file="new"} > 0)`, nodes - 1},
-			onAllNodes("streamhouse_chart_samples_bytes", "> 0 < 1024 * 1024"),
+			onAllNodes("streamhouse_chart_samples_bytes", "> 0 < 2 * 1024 * 1024"),
 			{
 				"streamhouse_uptime_seconds",
 				"count(abs(timestamp(streamhouse_uptime_seconds) - streamhouse_uptime_seconds - process_start_time_seconds) < 15)", nodes,

@@ -24,8 +24,9 @@ type symbols map[string][]string
 
 var (
 	instrumentation = symbols{
-		"observability":    {"(*handler)", "(*sampler)", "(*redactor)", "(*raftSink)"},
-		"internal/tracing": {"ExtractContext", "WithRemote", "injectOutgoing", "spanName", "setRPCAttributes", "End", "Observe", "Tracer"},
+		"observability":      {"(*handler)", "(*sampler)", "(*redactor)", "(*raftSink)"},
+		"internal/histogram": {"(*Histogram)", "(*Vec)"},
+		"internal/tracing":   {"ExtractContext", "WithRemote", "injectOutgoing", "spanName", "setRPCAttributes", "End", "Observe", "Tracer"},
 		"broker": {
 			"(*Metrics)", "(*Broker).countConsumed", "(*Broker).Count", "(*pipeline).startSpan", "(*mergedAppend).selectSpan",
 			"(*mergedAppend).context",
