@@ -397,6 +397,9 @@ func (l *liveTest) runRules(t *testing.T) {
 			continue // Their metrics have series only during the fault.
 		}
 		for _, e := range ruleExprs(t, r) {
+			if strings.Contains(e, "first_commit_wait") && !strings.Contains(e, "lag_seconds") {
+				continue // The groups of the workload have committed.
+			}
 			_, err := l.queryNow(t.Context(), e)
 			require.NoError(t, err, "%s: %s", r.name(), e)
 		}
