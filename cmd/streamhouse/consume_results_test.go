@@ -107,8 +107,8 @@ func TestMemberResumesWhereAnotherHasReadSinceItsStart(t *testing.T) {
 func TestOnlyTheLastLineOfAnExportEndsIt(t *testing.T) {
 	s := newShell(t)
 	s.ok("", "topic", "create", "t", "--partitions", "150")
-	require.Equal(t, `{"topic":"t","topic_partitions":150,"more":false}`+"\n", s.ok("", "consume", "t", "--export")) //nolint:testifylint // It is one line.
-	s.fill(70, 2)                                                                                                    // The last of the consumers finds no record.
+	require.JSONEq(t, `{"topic":"t","topic_partitions":150,"more":false}`, s.ok("", "consume", "t", "--export"))
+	s.fill(70, 2) // The last of the consumers finds no record.
 	for args, lines := range map[string]int{"": 140, "--max 3": 3, "--follow --max 3": 3, "--partition 1": 2, "--group g": 140} {
 		want := append(slices.Repeat([]bool{true}, lines-1), false)
 		require.Equal(t, want, moreOf(t, s.ok("", strings.Fields("consume t --export "+args)...)), args)

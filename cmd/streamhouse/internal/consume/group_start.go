@@ -20,8 +20,8 @@ func (r *session) committedOffsets(ctx context.Context) (map[int32]client.Commit
 	return committed, err
 }
 
-// checkGroupStart returns the group's offsets, or an error if the start offsets of --from would commit past records that
-// the group has not read. A group that has never committed in the topic may start anywhere.
+// checkGroupStart returns the group's offsets, or an error if the start offsets of --from would commit past records
+// that the group has not read. A group that has never committed in the topic may start anywhere.
 func (r *session) checkGroupStart(ctx context.Context, starts map[int32]int64) (map[int32]client.Committed, error) {
 	if r.job.Group == "" || r.job.FromCommitted {
 		return nil, nil //nolint:nilnil // The session does not need the offsets.

@@ -77,7 +77,7 @@ func (r *session) checkComplete(ctx context.Context) error {
 }
 
 // findExpired looks up the unread records that retention has deleted behind a queue's waiting job. A group passes them
-// without an error. The description needs the leaders of all of the group's topics, so its failure does not stop a read.
+// without an error. The description needs the leaders of all the group's topics, so its failure does not stop a read.
 func (r *session) findExpired(ctx context.Context) map[int32]int64 {
 	ctx, cancel := context.WithTimeout(ctx, min(probeTimeout, r.job.Timeout))
 	defer cancel()

@@ -8,8 +8,8 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 )
 
-// Every line of an export ends with the field more, which is false only in the last line of a complete export. Whether a
-// line is the last is known only later, so the sink holds the newest one back.
+// Every line of an export ends with the field more, which is false only in the last line of a complete export. Whether
+// a line is the last is known only later, so the sink holds the newest one back.
 const (
 	endOfObject = "}\n"
 	endWithMore = `,"more":true}` + "\n"
