@@ -71,7 +71,10 @@ test("an operator finds the client that causes the errors", async ({ page }) => 
   await link(page, "Records").click();
   await expect(table(page, "Records")).toContainText("paid");
   const dialog = await openDialog(page, "Delete topic");
-  await expect(dialog.getByRole("listitem")).toHaveText([/^invoicer-\* of user ANONYMOUS wrote at \d/]);
+  await expect(dialog.getByRole("listitem")).toHaveText([
+    /^invoicer-\* of user ANONYMOUS wrote at \d/,
+    /^export of user ANONYMOUS named it in a request at \d/,
+  ]);
   await confirm(dialog, "invoices", "Delete topic");
 });
 
