@@ -244,7 +244,7 @@ INTEGRATION_NIGHTLY := TestAlerts TestMigrationToTLSAndACLs TestClusterRecoversF
 	TestOperatorSeesFailingRewrites TestCertificateExpiryClosesStream TestToolsMoveAPartition
 space := $() $()
 integration: $(MONITORING) $(SERVERS) $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
-	@tools/kafkaclients.sh kcat curl jq
+	@tools/kafkaclients.sh kcat curl jq python3
 	cd integration && tag=$$(../tools/faults.sh) && $(SERVER_TEST) -tags "$(BUILD_TAG) $$tag" -parallel $(PARALLEL) \
 	-skip '$(subst $(space),|,$(INTEGRATION_NIGHTLY:%=^%$$))' -timeout 40m . ./harness/... ./synthetic
 

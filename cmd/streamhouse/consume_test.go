@@ -61,8 +61,8 @@ func TestConsumeCompactedTopic(t *testing.T) {
 	}
 	require.EqualValues(t, 8, s.cluster.Offset("g", "t", 0))
 	out := s.ok("", "consume", "t", "-o", "json")
-	require.Contains(t, out, `"key":"a","value":null}`, "a tombstone")
-	require.Contains(t, out, `"key":"e","value":""}`, "an empty value")
+	require.Contains(t, out, `"key":"a","value":null,`, "a tombstone")
+	require.Contains(t, out, `"key":"e","value":"",`, "an empty value")
 }
 
 func TestConsumeSeveralPartitions(t *testing.T) {

@@ -28,7 +28,7 @@ type produceFlags struct {
 	expectedOffset                    int64
 	delay                             time.Duration
 	idempotencyKey                    string
-	imports                           bool
+	imports, partial, repartition     bool
 	keySchema, valueSchema            serde.Choice
 }
 
@@ -66,29 +66,32 @@ Lines end with LF, and all other bytes are preserved. If the last line has no LF
 gets the header streamhouse.unended-line, so that "consume -o value" reproduces the file
 byte for byte. The producer is idempotent, so a retry never stores a record twice.
 
-With --input json, each line is a record in the format of "consume -o json", including its
-key, headers and timestamp. Its partition is ignored. A key without a value is a tombstone.
-Blank lines and a byte order mark are skipped. The command stops at a line with an unknown
-or duplicate field, or with invalid UTF-8; the lines before it are written. To store the
-lines of any other JSON Lines file unchanged, keep the default, --input lines.
+A file is checked completely before the first write. From a pipe, the command writes the
+lines before an invalid one, and then fails.
 
-To copy a topic, pass the output of "consume --export" to --import, which is like --input json
-but keeps each record in its partition. If the topic has fewer partitions than the exported
-one, nothing is written. A file is checked completely before the first write. Of a pipe with
-an export, only the first line is, so the import stops at a later line that is invalid or
-needs more partitions, as it can in concatenated exports. The lines of "consume -o json" can
-be imported too, but a pipe of them is first saved in $TMPDIR. An import cannot tell that an
-export has failed, so use "set -o pipefail" in a script.
+With --input json, each line is a record in the format of "consume -o json" or of the console,
+including its partition, key, headers and timestamp. A line without a partition gets one by its
+key. A key without a value is a tombstone. Blank lines and a byte order mark are skipped. A
+line with an unknown or duplicate field, or with invalid UTF-8, is invalid. To store the lines
+of any other JSON Lines file unchanged, keep the default, --input lines.
+
+To copy a topic, pass the output of "consume --export" to --import, which is like --input json,
+but requires a partition in every line, and rejects an empty input. Both fail if an export lacks
+its last line, unless you add --partial. Both write nothing if the topic has another number of
+partitions than the original, because producers would then send a key to another partition
+than its copied records. With --repartition, the keys select new partitions, as in the Go and
+Java clients. A client that is based on librdkafka needs partitioner=murmur2_random to agree.
 
 With --input whole, the entire input is one record.
 
 With --value-subject, each value is JSON, and is encoded with a schema of that subject and
-prefixed with the schema's ID. --key-subject does the same for keys. The command stops at a
-line that does not match the schema, and names the field.
+prefixed with the schema's ID. --key-subject does the same for keys. A line that does not
+match the schema is invalid, and the error names the field.
 
 With --delay, each record gets the header streamhouse-deliver-at, and queues hold it back until
 then. All other consumers see it immediately. The command writes nothing if a queue of the
-topic has no delays, and warns if a due time is malformed or too late for the topic.
+topic has no delays, or if the due time is too late for the topic. The same applies to a due
+time in --header.
 
 With --expected-offset, all records are written as one batch, and only if the first one gets
 that offset. Otherwise nothing is written, and the error names the partition's log end
@@ -102,6 +105,7 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
   echo paid | streamhouse produce order-7 --partition 0 --expected-offset 3`,
 		Args: exactArgs("TOPIC"),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, args []string) error {
+			f.partial = a.isSet("partial")
 			job, err := f.job(cmd, args[0])
 			if err != nil {
 				return err
@@ -116,6 +120,7 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
 	fl.StringArrayVarP(&f.headers, "header", "H", nil, "add the header `NAME=VALUE` to all records; can be repeated")
 	wordFlag(fl, &f.input, "input", inputLines, "input format: `lines`, json (one object per line), or whole (one record)")
 	fl.BoolVar(&f.imports, "import", false, "read the output of consume --export, and keep each record in its partition; implies --input json")
+	fl.BoolVar(&f.repartition, "repartition", false, "ignore the partitions of JSON input, and choose new ones by key")
 	numberFlag(fl, &f.partition, "partition", "p", 0, "partition for all records (default: chosen by key; records without a key are spread out)")
 	numberFlag(fl, &f.create, "create", "", 0, "create the topic with this many `partitions` if it does not exist (default: fail)")
 	wordFlag(fl, &f.acks, "acks", "quorum", "when to acknowledge a write: `quorum` (on disk on a majority of replicas) or durable (in the object store)")
@@ -143,16 +148,21 @@ type produceJob struct {
 	input     string
 	// described is the topic as the cluster has described it. It is empty until then.
 	described client.Topic
-	// placement handles the partitions that the lines of JSON input name.
-	placement placement
+	// placement and sequence check the lines of JSON input. line is the last one that was read, and origin describes it.
+	placement        lines.Placement
+	sequence         lines.Sequence
+	line             []byte
+	origin           lines.Origin
+	notedMissingTime bool
 	// condition is nil unless the write is conditional.
 	condition *client.ConditionalWrite
 	// encoders is loaded from keySchema and valueSchema once the cluster is connected.
 	keySchema, valueSchema serde.Choice
 	encoders               lines.Encoders
 	// headers are added to every record.
-	headers  []client.Header
-	delay    time.Duration
+	headers []client.Header
+	delay   time.Duration
+	// dueTimes is nil during the survey, and if the flags set the due time.
 	dueTimes *dueTimeCheck
 	logf     func(format string, args ...any)
 }
@@ -164,7 +174,8 @@ func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error
 	j := &produceJob{
 		conn: &f.connection, topic: topic, file: f.file, create: f.create, acks: client.Acks(f.acks), delay: f.delay,
 		keying: lines.KeySpec{Separator: lines.Unescape(f.separator)}, input: f.input, keySchema: f.keySchema, valueSchema: f.valueSchema,
-		placement: placement{topic: topic, keep: f.imports},
+		placement: lines.Placement{Exact: f.imports, Ignore: f.repartition || cmd.Flags().Changed("partition")},
+		sequence:  lines.Sequence{Partial: f.partial},
 	}
 	if !slices.Contains([]string{inputLines, inputJSON, inputWhole}, f.input) {
 		return nil, usagef("--input %q: must be lines, json or whole", f.input)
@@ -211,11 +222,11 @@ func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error
 
 func (j *produceJob) producerConfig() client.ProducerConfig {
 	cfg := client.ProducerConfig{Acks: j.acks, DeliveryTimeout: j.conn.timeout}
-	if j.partition != nil || j.placement.keep {
-		cfg.Partitioner = client.Manual
-	}
 	if j.input == inputJSON {
-		cfg.BufferBytes = jsonBufferBytes
+		cfg.Partitioner, cfg.BufferBytes = lines.Partitioner, jsonBufferBytes
+	}
+	if j.partition != nil {
+		cfg.Partitioner = client.Manual
 	}
 	return cfg
 }
@@ -233,24 +244,16 @@ func (a *app) produceFrom(ctx context.Context, cl *client.Client, job *produceJo
 	if err := job.loadSchemas(ctx, client.NewAdmin(cl)); err != nil {
 		return err
 	}
-	job.logf, job.placement.logf = a.logf, a.logf
-	reader := job.newReader(in)
-	if job.placement.keep {
-		checked, err := a.prepareImport(ctx, job, client.NewAdmin(cl), in)
-		if err != nil {
-			return err
-		}
-		defer checked.close()
-		reader = checked.reader
-	} else if err := a.checkProduce(ctx, job, client.NewAdmin(cl)); err != nil {
+	job.logf = a.logf
+	checked, err := a.prepareInput(ctx, job, client.NewAdmin(cl), in)
+	if err != nil {
 		return err
 	}
-	if job.delay > 0 {
-		if err := requireDelays(ctx, client.NewAdmin(cl), job); err != nil {
-			return err
-		}
+	defer checked.close()
+	reader := checked.reader
+	if err := a.checkDueTimes(ctx, job, client.NewAdmin(cl)); err != nil {
+		return err
 	}
-	job.dueTimes = a.newDueTimeCheck(ctx, client.NewAdmin(cl), job.topic)
 	if job.condition != nil {
 		return a.produceConditional(ctx, job, cl, reader)
 	}
@@ -271,6 +274,9 @@ func (a *app) produceFrom(ctx context.Context, cl *client.Client, job *produceJo
 	if invalidErr, ok := errors.AsType[*lines.InvalidError](err); ok && r.Records > 0 && r.Unacknowledged == 0 {
 		a.logf("the lines before line %d were written; resume at that line to avoid duplicates", invalidErr.Line)
 	}
+	if errors.Is(err, lines.ErrIncomplete) && r.Records > 0 {
+		a.logf("topic %s now has a part of the export; importing it again would store that part twice", job.topic)
+	}
 	return errors.Join(err, reportErr)
 }
 
@@ -279,7 +285,7 @@ func (a *app) checkProduce(ctx context.Context, j *produceJob, admin *client.Adm
 	ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
 	defer cancel()
 	defer a.noteIfSlow(ctx, "find or create topic "+j.topic)()
-	if j.described.Name == "" { // An import has already described a topic that exists.
+	if j.described.Name == "" { // A survey has already described a topic that exists.
 		if j.described, err = a.ensureTopic(ctx, admin, j.topic, j.create); err != nil {
 			return err
 		}
@@ -291,7 +297,6 @@ func (a *app) checkProduce(ctx context.Context, j *produceJob, admin *client.Adm
 	if j.partition != nil && (*j.partition < 0 || int(*j.partition) >= n) {
 		return clienterr.NoPartition(j.topic, *j.partition, n)
 	}
-	j.placement.partitions = int32(n)
 	return nil
 }
 
@@ -359,11 +364,15 @@ func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
 	}
 	for {
 		line, err := next()
+		if errors.Is(err, io.EOF) {
+			return nil, j.endInput()
+		}
 		if err != nil {
 			return nil, err
 		}
+		j.line = line
 		r, err := j.record(line, in)
-		if errors.Is(err, lines.ErrBlank) || errors.Is(err, lines.ErrNoRecord) {
+		if errors.Is(err, lines.ErrBlank) {
 			continue
 		}
 		if err != nil {
@@ -375,7 +384,9 @@ func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
 			r.Headers = slices.DeleteFunc(r.Headers, func(h client.Header) bool { return h.Key == client.DeliverAtHeader })
 			r.Headers = append(r.Headers, client.DeliverAt(time.Now().Add(j.delay)))
 		}
-		j.dueTimes.check(r.Headers)
+		if j.dueTimes != nil {
+			j.dueTimes.check(r.Headers)
+		}
 		if j.partition != nil {
 			r.Partition = *j.partition
 		}
@@ -386,14 +397,15 @@ func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
 // record converts a line to a record. The record shares the line's memory.
 func (j *produceJob) record(line []byte, in *lines.Reader) (*client.Record, error) {
 	if j.input == inputJSON {
-		r, origin, err := j.encoders.ParseRecord(line, in.Number)
-		if err == nil && j.partition == nil {
-			err = j.placement.place(r, origin, in.Number)
-		}
-		return r, err
+		return j.copiedRecord(line, in)
 	}
 	if j.encoders.Any() {
 		return j.encoders.Record(j.keying, line, in.Number)
+	}
+	if in.Number == 1 && j.input == inputLines {
+		if err := lines.CheckFirstLine(line); err != nil {
+			return nil, err
+		}
 	}
 	if in.Number == 1 {
 		if warning := lines.EncodingWarning(line); warning != "" {

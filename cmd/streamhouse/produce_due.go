@@ -17,71 +17,101 @@ import (
 // adviceTimeout limits the requests that only lead to a warning. The command continues without those that fail.
 const adviceTimeout = time.Second
 
-// dueTimeCheck warns, once for each cause, of records that no queue will deliver at their due times.
+// dueTimeCheck warns, once for each cause, of copied records that no queue will deliver at their due times. They are no
+// reason to fail, because the copy is still exact.
 type dueTimeCheck struct {
 	logf  func(format string, args ...any)
 	topic string
-	// loadLimit warns of the queues without delays, and returns how long the topic retains a delayed record. It runs for the
-	// first record with a due time, and is nil afterward.
-	loadLimit func() int64
-	limitMs   int64
+	// checkQueues warns of the queues without delays. It runs for the first record with a due time, and is nil afterward.
+	checkQueues func()
+	limitMs     int64
 
 	warnedOfForm, warnedOfLimit bool
 }
 
-func (a *app) newDueTimeCheck(ctx context.Context, admin *client.Admin, topic string) *dueTimeCheck {
-	return &dueTimeCheck{logf: a.logf, topic: topic, loadLimit: func() int64 {
+func (a *app) newDueTimeCheck(ctx context.Context, admin *client.Admin, topic client.Topic) *dueTimeCheck {
+	return &dueTimeCheck{logf: a.logf, topic: topic.Name, limitMs: waitingRetentionMs(topic), checkQueues: func() {
 		ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
 		defer cancel()
-		t, err := admin.DescribeTopic(ctx, topic)
-		if problem, _ := findIgnoredDelays(ctx, admin, topic); problem != "" {
+		if problem, _ := findIgnoredDelays(ctx, admin, topic.Name); problem != "" {
 			a.logf("warning: %s", problem)
 		}
-		if err != nil {
-			return fsm.Unlimited
-		}
-		return (&fsm.Topic{Config: t.Config}).EffectiveConfig().WaitingRetentionMs()
 	}}
 }
 
-// check examines the last due time of a record, which is the one that a queue uses.
-func (c *dueTimeCheck) check(headers []client.Header) {
+func waitingRetentionMs(t client.Topic) int64 {
+	return (&fsm.Topic{Config: t.Config}).EffectiveConfig().WaitingRetentionMs()
+}
+
+// dueTimeOf returns the last due time among the headers, which is the one that a queue uses.
+func dueTimeOf(headers []client.Header) (value []byte, found bool) {
 	for _, h := range slices.Backward(headers) {
 		if h.Key == client.DeliverAtHeader {
-			c.checkValue(h.Value)
-			return
+			return h.Value, true
 		}
 	}
+	return nil, false
 }
 
-func (c *dueTimeCheck) checkValue(value []byte) {
-	if c.loadLimit != nil {
-		c.limitMs, c.loadLimit = c.loadLimit(), nil
-	}
-	switch dueMs, ok := duetime.Parse(value, time.Now().UnixMilli()); {
-	case !ok && !c.warnedOfForm:
-		c.warnedOfForm = true
-		c.logf("warning: queues cannot use the due time %.80q; %s must be %s", value, client.DeliverAtHeader, duetime.Forms)
-	case ok && !c.warnedOfLimit && c.limitMs != fsm.Unlimited && dueMs-time.Now().UnixMilli() > c.limitMs:
-		c.warnedOfLimit = true
-		c.logf("warning: topic %s keeps a delayed record for at most %s, so this one becomes a dead letter or is deleted before it is due; "+
-			"raise the topic config %s", c.topic, units.FormatAge(time.Duration(c.limitMs)*time.Millisecond), fsm.ConfigQueueRetentionMs)
-	}
-}
-
-// requireDelays fails if a queue would deliver the records of --delay immediately.
-func requireDelays(ctx context.Context, admin *client.Admin, j *produceJob) error {
-	ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
-	defer cancel()
-	problem, err := findIgnoredDelays(ctx, admin, j.topic)
-	switch {
-	case err != nil:
-		return fmt.Errorf("check that the queues of topic %s have delays: %w", j.topic, err)
-	case problem != "":
-		return errors.New("nothing was written, because " + problem)
+// findDueTimeProblem says why a topic that retains a delayed record for limitMs cannot honor a due time, or returns "".
+// waitMs is the time until the record is due.
+func findDueTimeProblem(value []byte, topic string, limitMs int64) (problem string, waitMs int64) {
+	nowMs := time.Now().UnixMilli()
+	switch dueMs, ok := duetime.Parse(value, nowMs); {
+	case !ok:
+		return fmt.Sprintf("queues cannot use the due time %.80q; %s must be %s", value, client.DeliverAtHeader, duetime.Forms), 0
+	case limitMs != fsm.Unlimited && dueMs-nowMs > limitMs:
+		return fmt.Sprintf("topic %s keeps a delayed record for at most %s, which ends before the due time; raise the topic config %s",
+			topic, units.FormatAge(time.Duration(limitMs)*time.Millisecond), fsm.ConfigQueueRetentionMs), dueMs - nowMs
 	default:
+		return "", dueMs - nowMs
+	}
+}
+
+func (c *dueTimeCheck) check(headers []client.Header) {
+	value, found := dueTimeOf(headers)
+	if !found {
+		return
+	}
+	if c.checkQueues != nil {
+		c.checkQueues()
+		c.checkQueues = nil
+	}
+	problem, waitMs := findDueTimeProblem(value, c.topic, c.limitMs)
+	warned := &c.warnedOfForm
+	if waitMs > 0 {
+		warned = &c.warnedOfLimit
+	}
+	if problem != "" && !*warned {
+		*warned = true
+		c.logf("warning: %s", problem)
+	}
+}
+
+// checkDueTimes fails if a queue would not honor the due time that --delay or --header gives all records. If there is
+// none, it prepares the check of the due times in the input.
+func (a *app) checkDueTimes(ctx context.Context, j *produceJob, admin *client.Admin) error {
+	value, found := dueTimeOf(j.headers)
+	if j.delay > 0 {
+		value, found = client.DeliverAt(time.Now().Add(j.delay)).Value, true
+	}
+	if !found {
+		j.dueTimes = a.newDueTimeCheck(ctx, admin, j.described)
 		return nil
 	}
+	problem, waitMs := findDueTimeProblem(value, j.topic, waitingRetentionMs(j.described))
+	if problem == "" && (waitMs > 0 || j.delay > 0) {
+		ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
+		defer cancel()
+		var err error
+		if problem, err = findIgnoredDelays(ctx, admin, j.topic); err != nil {
+			return fmt.Errorf("check that the queues of topic %s have delays: %w", j.topic, err)
+		}
+	}
+	if problem != "" {
+		return errors.New("nothing was written, because " + problem)
+	}
+	return nil
 }
 
 // findIgnoredDelays describes the first queue of a topic that has no delays, among those whose configs the caller may

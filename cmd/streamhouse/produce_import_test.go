@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,13 +46,29 @@ func writeTemp(t *testing.T, text string) string {
 	return path
 }
 
+// withoutFields removes fields that hold a number or a boolean from lines of JSON.
+func withoutFields(text string, names ...string) string {
+	return regexp.MustCompile(`,"(`+strings.Join(names, "|")+`)":\w+`).ReplaceAllString(text, "")
+}
+
+// requireNothingWritten requires that a produce command fails before its first write, with a pipe and with a file.
+func (s *shell) requireNothingWritten(text, flags, want string) {
+	s.t.Helper()
+	args := strings.Fields("produce " + flags)
+	for _, r := range []result{s.run(text, args...), s.run("", append(args, "--file", writeTemp(s.t, text))...)} {
+		require.Equal(s.t, exitFailed, r.code, "%s: %s", flags, r.stderr)
+		require.Regexp(s.t, "streamhouse: nothing was written: "+want, r.stderr)
+	}
+}
+
 func TestImportKeepsEveryRecordInItsPartition(t *testing.T) {
 	s := newShell(t)
 	fillSource(s)
 	plain, export := s.ok("", "consume", "src", "-o", "json"), s.ok("", "consume", "src", "--export")
-	require.Equal(t, plain, strings.NewReplacer(`,"topic_partitions":4`, "", `,"more":true`, "", `,"more":false`, "").Replace(export))
-	edited := "\ufeff\r\n" + strings.TrimSuffix(strings.ReplaceAll(plain, "\n", "\r\n"), "\r\n")
-	for name, text := range map[string]string{"export": export, "plain": plain, "edited": edited} {
+	older, oldest := withoutFields(export, "more"), withoutFields(export, "more", "topic_partitions")
+	require.Equal(t, older, plain)
+	edited := "\ufeff\r\n" + strings.TrimSuffix(strings.ReplaceAll(oldest, "\n", "\r\n"), "\r\n")
+	for name, text := range map[string]string{"export": export, "older": older, "edited": edited} {
 		spoolDir := t.TempDir()
 		t.Setenv("TMPDIR", spoolDir)
 		s.ok(text, "produce", name+"-pipe", "--import", "--create", "4")
@@ -58,7 +76,8 @@ func TestImportKeepsEveryRecordInItsPartition(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, left)
 		s.ok("", "produce", name+"-file", "--import", "--create", "4", "--file", writeTemp(t, text))
-		for _, topic := range []string{name + "-pipe", name + "-file"} {
+		s.ok(text, "produce", name+"-json", "--input", "json", "--create", "4")
+		for _, topic := range []string{name + "-pipe", name + "-file", name + "-json"} {
 			require.Equal(t, strings.ReplaceAll(export, `"src"`, `"`+topic+`"`), s.ok("", "consume", topic, "--export"))
 		}
 	}
@@ -73,25 +92,110 @@ func TestImportOfTheLargestRecord(t *testing.T) {
 	require.Equal(t, len(value), strings.Count(s.cluster.Values("dst", 0)[0], "\x00"))
 }
 
-func TestImportIntoFewerPartitionsWritesNothing(t *testing.T) {
+func TestCopyIntoAnotherPartitionCountWritesNothing(t *testing.T) {
 	s := newShell(t)
 	fillSource(s)
 	s.ok("", "topic", "create", "two", "--partitions", "2")
 	plain, export := s.ok("", "consume", "src", "-o", "json"), s.ok("", "consume", "src", "--export")
-	for _, c := range []struct{ text, flags, want string }{
-		{plain, "two", "needs 3 partitions, but topic two has 2"},
-		{export, "two", "needs 4 partitions, but topic two has 2"},
-		{export, "two --create 4", "needs 4 partitions, but topic two has 2"},
-		{export, "new --create 3", "needs 4 partitions, but --create is 3"}, // although the last partition is empty
-	} {
-		args := strings.Fields("produce --import " + c.flags)
-		for _, r := range []result{s.run(c.text, args...), s.run("", append(args, "--file", writeTemp(t, c.text))...)} {
-			require.Equal(t, exitFailed, r.code)
-			require.Contains(t, r.stderr, "streamhouse: nothing was written: the input "+c.want)
+	for _, text := range []string{plain, export} {
+		for _, mode := range []string{" --import", " --input json"} {
+			const stated = `line \d+ is from a topic with 4 partitions, but `
+			s.requireNothingWritten(text, "two --create 4"+mode, stated+"topic two has 2; .* --repartition")
+			s.requireNothingWritten(text, "new --create 3"+mode, stated+"--create is 3") // although the last partition is empty
+			s.requireNothingWritten(text, "new --create 5"+mode, stated+"--create is 5")
 		}
 	}
+	s.requireNothingWritten(withoutFields(plain, "topic_partitions"), "two --import", `line \d+ is from partition 2, but topic two has 2`)
 	require.Empty(t, s.ok("", "consume", "two"))
 	require.Equal(t, "src\ntwo\n", s.ok("", "topic", "list", "-o", "value"))
+}
+
+func TestRepartitionPutsEachKeyWhereProducersPutIt(t *testing.T) {
+	s := newShell(t)
+	var keyed strings.Builder
+	for i := range 30 {
+		fmt.Fprintf(&keyed, "k%d:v\n", i)
+	}
+	placed := func(topic string) []string {
+		return slices.Sorted(strings.Lines(regexp.MustCompile(`.*("partition":\d+).*("key":"\w+").*`).
+			ReplaceAllString(s.ok("", "consume", topic, "-o", "json"), "$1$2")))
+	}
+	s.ok(keyed.String(), "produce", "three", "--key-separator", ":", "--create", "3")
+	s.ok(keyed.String(), "produce", "five", "--key-separator", ":", "--create", "5")
+	export := s.ok("", "consume", "three", "--export")
+	s.requireNothingWritten(withoutFields(export, "more", "topic_partitions"), "five --import", "the keys .* with 3 partitions")
+	s.ok(export, "produce", "imported", "--import", "--repartition", "--create", "5")
+	s.ok(export, "produce", "parsed", "--input", "json", "--repartition", "--create", "5")
+	s.ok(withoutFields(export, "partition"), "produce", "unplaced", "--input", "json", "--create", "5")
+	for _, topic := range []string{"imported", "parsed", "unplaced"} {
+		require.Equal(t, placed("five"), placed(topic), topic)
+	}
+}
+
+func TestImportOfRecordsWithoutKeysCanLeavePartitionsEmpty(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("a\nb\n", "produce", "t")
+	s.ok(s.ok("", "consume", "t", "--export"), "produce", "wide", "--import", "--create", "3")
+	require.Equal(t, []string{"a", "b"}, s.cluster.Values("wide", 0))
+}
+
+func TestImportNeedsTheEndOfAnExport(t *testing.T) {
+	s := newShell(t, "t", "empty", "copy")
+	s.ok("a\nb\nc\n", "produce", "t")
+	export, empty := s.ok("", "consume", "t", "--export"), s.ok("", "consume", "empty", "--export")
+	all := slices.Collect(strings.Lines(export))
+	cut := all[0] + all[1]
+	for _, text := range []string{cut, cut + all[2][:20], cut + export, export + cut, cut + empty, all[1] + all[0] + all[2]} {
+		for _, mode := range []string{"--import", "--input=json"} {
+			r := s.run("", "produce", "new", "--create", "1", mode, "--file", writeTemp(t, text))
+			require.Equal(t, exitFailed, r.code, text)
+			require.Regexp(t, "nothing was written: the export is incomplete.* --partial", r.stderr)
+		}
+		r := s.run(text, "produce", "copy", "--import")
+		require.Equal(t, exitFailed, r.code, text)
+		require.Contains(t, r.stderr, "topic copy now has a part of the export")
+		before := len(s.cluster.Values("copy", 0))
+		s.ok(text, "produce", "copy", "--import", "--partial")
+		require.Len(t, s.cluster.Values("copy", 0), before+strings.Count(text, `"value"`))
+	}
+	s.requireNothingWritten("", "new --create 1 --import", "the input is empty.* --partial")
+	s.requireNothingWritten("\n\n", "new --create 1 --import", "the input is empty")
+	require.NotContains(t, s.ok("", "topic", "list"), "new")
+
+	s.ok("", "produce", "new", "--create", "1", "--import", "--partial")
+	s.ok("", "produce", "new", "--input", "json")
+	s.ok(empty, "produce", "new", "--import")
+	s.ok(empty+export+empty+export, "produce", "new", "--import")
+	require.Equal(t, []string{"a", "b", "c", "a", "b", "c"}, s.cluster.Values("new", 0))
+}
+
+// The console lists the newest record first, and saves the records as it lists them.
+func TestImportOfTheConsolesRecordsRestoresTheirOrder(t *testing.T) {
+	s := newShell(t)
+	var text strings.Builder
+	for _, offset := range []int{10, 9, 2} {
+		fmt.Fprintf(&text, `{"partition":1,"offset":"%d","timestamp_ms":5,"key":"k","value":"%[1]d","headers":[],"size_bytes":2}`+"\n", offset)
+	}
+	s.ok(text.String(), "produce", "pipe", "--input", "json", "--create", "2")
+	s.ok("", "produce", "file", "--import", "--create", "2", "--file", writeTemp(t, text.String()))
+	for _, topic := range []string{"pipe", "file"} {
+		require.Equal(t, []string{"2", "9", "10"}, s.cluster.Values(topic, 1))
+	}
+}
+
+func TestProduceChecksAWholeFileFirst(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "t", "--config", "max.message.bytes=10")
+	for _, c := range []struct{ text, flag, want string }{
+		{"a:1\nb\n", "--key-separator=:", "line 2 has no separator"},
+		{"a\neleven byte\n", "--input=lines", "line 2 is a record of 11 bytes"},
+		{`{"value":"a"}` + "\n[]\n", "--input=json", "line 2 is not a record"},
+	} {
+		r := s.run("", "produce", "t", c.flag, "--file", writeTemp(t, c.text))
+		require.Equal(t, exitFailed, r.code)
+		require.Contains(t, r.stderr, "nothing was written: "+c.want)
+	}
+	require.Empty(t, s.cluster.Values("t", 0))
 }
 
 func TestImportChecksAllLinesFirst(t *testing.T) {
@@ -126,10 +230,10 @@ func TestImportIntoACompactedTopicRequiresKeys(t *testing.T) {
 	s.ok(keyed, "produce", "t", "--import")
 }
 
-func TestImportOfAnExportNeedsNeitherItsEndNorADisk(t *testing.T) {
+func TestImportOfAnExportStartsBeforeItsEndAndNeedsNoDisk(t *testing.T) {
 	s := newShell(t, "t")
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
-	require.Contains(t, s.run(`{"value":"v","partition":0}`, "produce", "t", "--import").stderr, "set TMPDIR, or use consume --export")
+	require.Contains(t, s.run(`{"value":"v","partition":0}`, "produce", "t", "--import").stderr, "set TMPDIR, or use --file")
 
 	in, pipe := io.Pipe()
 	done := make(chan int, 1)
@@ -141,43 +245,24 @@ func TestImportOfAnExportNeedsNeitherItsEndNorADisk(t *testing.T) {
 	_, err = io.WriteString(pipe, `{"value":"v","partition":0,"topic_partitions":2}`+"\n")
 	require.NoError(t, err)
 	require.Equal(t, exitFailed, <-done)
-	require.Contains(t, stderr.String(), "line 2 needs 2 partitions, but topic t has 1")
+	require.Contains(t, stderr.String(), "line 2 is from a topic with 2 partitions, but topic t has 1")
 }
 
-func TestWarningsOfJSONInput(t *testing.T) {
-	s := newShell(t, "one")
-	s.ok("", "topic", "create", "four", "--partitions", "4")
+func TestImportSaysWhenItReplacesTimestamps(t *testing.T) {
+	s := newShell(t, "t")
 	s.ok("", "topic", "create", "stamped", "--config", "message.timestamp.type=LogAppendTime")
-	home := client.ByKey(&client.Record{Key: []byte("k")}, 4)
-	line := func(key string, partition, partitions int32) string {
-		return fmt.Sprintf(`{"key":%s,"timestamp_ms":1,"partition":%d,"topic_partitions":%d}`+"\n", key, partition, partitions)
-	}
-	for _, c := range []struct{ text, flags, want string }{
-		{line(`"k"`, (home+1)%4, 0), "four --input json", "--input json ignores partitions, so line 1"},
-		{line("null", 2, 0), "four --input json", "use --import"},
-		{line(`"k"`, 2, 4), "one --input json", "use --import"},
-		{line(`"k"`, home, 0), "four --input json", ""},
-		{line("null", 0, 0), "one --input json", ""},
-		{line("null", 2, 0), "four --input json -p 1", ""},
-		{`{"value":"v"}` + "\n", "four --input json", ""},
-		{line(`"k"`, 1, 2), "four --import", "topic four has 4 partitions, but the exported topic had 2"},
-		{line(`"k"`, 1, 0), "four --import", "but the input needs only 2 partitions"},
-		{line(`"k"`, 1, 4), "four --import", ""},
-		{line(`"k"`, 1, 0) + line(`"k"`, 3, 0), "four --import", ""},
-		{line("null", 1, 2), "four --import", ""},
-		{"", "four --import", "warning: the input is empty"},
-		{line("null", 0, 1), "stamped --import", "topic stamped replaces the timestamps"},
-		{`{"value":"v","partition":0,"timestamp_ms":-1}` + "\n", "one --import", "line 1 has no timestamp"},
-	} {
-		r := s.run(c.text+c.text, strings.Fields("produce "+c.flags)...)
+	const line = `{"value":"v","partition":0,"timestamp_ms":-1}` + "\n"
+	for topic, want := range map[string]string{"stamped": "topic stamped replaces the timestamps", "t": "has no timestamp"} {
+		r := s.run(line+line, "produce", topic, "--import")
 		require.Equal(t, exitOK, r.code, r.stderr)
-		require.Contains(t, r.stderr, c.want)
-		require.Equal(t, min(len(c.want), 1), strings.Count(r.stderr, "warning"), "%+v: %s", c, r.stderr)
+		require.Equal(t, 1, strings.Count(r.stderr, want), r.stderr)
 	}
 }
 
 func TestImportErrors(t *testing.T) {
 	newShell(t, "t").requireFailures(map[string]string{
+		"produce t --partial":              "usage: --partial requires --import or --input json",
+		"produce t --repartition":          "usage: --repartition requires --import or --input json",
 		"produce t --import -p 0":          "usage: --import cannot be combined with --partition, because the input contains the partitions and the keys",
 		"produce t --import --input lines": "usage: --import cannot be combined with --input lines, because an export is JSON",
 		"consume t --export -o table":      "usage: --export cannot be combined with -o table, because an export is JSON",

@@ -31,7 +31,7 @@ func TestQueueDescribeExplainsDropsAndWaits(t *testing.T) {
 	golden(t, "queue-drops.txt", out.String())
 }
 
-func TestProduceWarnsOfDueTimesThatWillNotHold(t *testing.T) {
+func TestProduceRejectsItsOwnDueTimesThatWillNotHold(t *testing.T) {
 	s := newShell(t, "plain")
 	s.ok("", "topic", "create", "t", "--config", "queue.retention.ms=864000000")
 	s.ok("", "queue", "create", "delays", "--topic", "t")
@@ -42,13 +42,19 @@ func TestProduceWarnsOfDueTimesThatWillNotHold(t *testing.T) {
 		"plain":                                 "",
 		"t --delay 11d":                         "raise the topic config queue.retention.ms",
 		"t -H streamhouse-deliver-at=soon":      `cannot use the due time "soon"; streamhouse-deliver-at must be an RFC 3339 time`,
-		"plain -H streamhouse-deliver-at=0":     "queue eager ignores due times",
+		"plain -H streamhouse-deliver-at=0":     "",
+		"plain -H streamhouse-deliver-at=" + time.Now().Add(time.Hour).UTC().Format(time.RFC3339): "queue eager ignores due times",
 	} {
 		r := s.run("a\nb\n", strings.Fields("produce "+line)...)
-		require.Equal(t, exitOK, r.code, r.stderr)
+		require.Equal(t, want != "", r.code == exitFailed, r.stderr)
+		require.Equal(t, want != "", strings.Contains(r.stderr, "nothing was written"), r.stderr)
 		require.Contains(t, r.stderr, want)
-		require.Equal(t, min(len(want), 1), strings.Count(r.stderr, "warning"), line)
+		require.NotContains(t, r.stderr, "warning")
 	}
+	const copied = `{"headers":[{"key":"streamhouse-deliver-at","value":"soon"}]}` + "\n"
+	r := s.run(copied+copied, "produce", "t", "--input", "json")
+	require.Equal(t, exitOK, r.code, r.stderr)
+	require.Equal(t, 1, strings.Count(r.stderr, "warning: queues cannot use"))
 }
 
 func TestProduceWritesNoDelayedRecordThatAQueueWouldRunNow(t *testing.T) {

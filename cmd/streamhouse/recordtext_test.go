@@ -52,7 +52,7 @@ func TestProduceRejectsAmbiguousFlags(t *testing.T) {
 // Byte order marks and CRs are preserved, with a warning.
 func TestEncodingWarnings(t *testing.T) {
 	s := newShell(t, "t")
-	for in, want := range map[string]string{"\ufeffa\n": "byte order mark", "\xff\xfea\x00\n\x00": "iconv", "a\r\n": "CR", "a\n": ""} {
+	for in, want := range map[string]string{"\ufeffa\n": "byte order mark", "\xff\xfe\x00\n": "iconv", "a\r\n": "CR", "a\n": ""} {
 		r := s.run(in, "produce", "t")
 		require.Equal(t, exitOK, r.code)
 		if want == "" {
@@ -61,6 +61,16 @@ func TestEncodingWarnings(t *testing.T) {
 			require.Contains(t, r.stderr, want)
 		}
 	}
+}
+
+func TestProduceDoesNotSplitUTF16IntoLines(t *testing.T) {
+	s := newShell(t, "t")
+	const text = "\xff\xfea\x00\n\x00"
+	r := s.run(text, "produce", "t")
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stderr, "iconv")
+	s.ok(text, "produce", "t", "--input", "whole")
+	require.Equal(t, []string{text}, s.cluster.Values("t", 0))
 }
 
 // Commands that a new user is likely to try work, and a typo gets a suggestion.

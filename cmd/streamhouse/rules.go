@@ -131,7 +131,7 @@ var rules = map[string]rule{
 	"partition pin":    {effect: changes},
 	"partition unpin":  {effect: changes},
 
-	"produce": {effect: changes},
+	"produce": {effect: changes, partial: "accept an export that is incomplete, filtered or reordered, and an empty input"},
 
 	"profile alter":  {},
 	"profile create": {},

@@ -58,8 +58,9 @@ func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf 
 	if err != nil {
 		return err
 	}
+	sink.SetPartitions(int32(len(t.Partitions)))
 	if j.Export {
-		sink.Export(j.Topic, int32(len(t.Partitions)))
+		sink.Export(j.Topic)
 	}
 	if strings.Contains(t.Config["cleanup.policy"], "compact") {
 		r.rounds = make(map[int32]*round, len(parts))

@@ -69,7 +69,7 @@ type recordJSON struct {
 	Value       *string      `json:"value"`
 	ValueBase64 string       `json:"value_base64,omitempty"`
 	Headers     []headerJSON `json:"headers,omitempty"`
-	// TopicPartitions is set only in an export. Every line has it, so that any part of an export can be imported.
+	// TopicPartitions is in every line of consume, so that produce can tell from any line whether a copy would split keys.
 	TopicPartitions int32 `json:"topic_partitions,omitempty"`
 }
 
@@ -91,7 +91,7 @@ func textOrBase64(b []byte) (text *string, encoded string) {
 	return &s, ""
 }
 
-// jsonEncoder writes the lines of -o json. They are an export if partitions, the topic's partition count, is not 0.
+// jsonEncoder writes the lines of -o json. partitions is the topic's partition count, or 0 if that is unknown.
 type jsonEncoder struct{ partitions int32 }
 
 func (e *jsonEncoder) record(b *bytes.Buffer, r *client.Record) { writeJSONLine(b, e.convert(r)) }

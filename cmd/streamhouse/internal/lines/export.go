@@ -24,11 +24,12 @@ type export struct {
 	record client.Record
 }
 
-// Export makes a sink with the format JSON write an export of a topic that has the given number of partitions. The
-// caller must call Complete or Release after the last record.
-func (s *Sink) Export(topic string, partitions int32) {
-	s.export, s.json.partitions = &export{topic: topic}, partitions
-}
+// SetPartitions sets the topic's partition count, which each line of the format JSON states.
+func (s *Sink) SetPartitions(partitions int32) { s.json.partitions = partitions }
+
+// Export makes a sink with the format JSON write an export of a topic. The caller must call Complete or Release after
+// the last record.
+func (s *Sink) Export(topic string) { s.export = &export{topic: topic} }
 
 // hold encodes a record of an export, and releases the one before it.
 func (s *Sink) hold(r *client.Record) {

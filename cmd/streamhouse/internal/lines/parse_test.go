@@ -160,7 +160,7 @@ func TestExportRejectsAHeaderNameThatItWouldChange(t *testing.T) {
 	r := &client.Record{Partition: 2, Offset: 7, Headers: []client.Header{{Key: "a\xff"}}}
 	sink := NewSink(output.Pipe{W: io.Discard}, output.JSON, 0, false, nil)
 	require.NoError(t, sink.Add(t.Context(), r))
-	sink.Export("t", 3)
+	sink.Export("t")
 	require.ErrorContains(t, sink.Add(t.Context(), r), `partition 2, offset 7: the header name "a\xff" is not valid UTF-8`)
 }
 

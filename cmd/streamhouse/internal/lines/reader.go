@@ -4,6 +4,8 @@ package lines
 import (
 	"bufio"
 	"bytes"
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -29,14 +31,21 @@ var ErrTooLong = errors.New("is longer than the limit")
 type Reader struct {
 	r    *bufio.Reader
 	long []byte // holds a line that is longer than r's buffer
-	// again is the line that the next call of Next returns, or nil.
-	again []byte
+	// ahead holds the lines that have been read from r, and that Next returns first.
+	ahead []numberedLine
 	// Limit is the maximum length of a line in bytes.
 	Limit int
 	// Number is the 1-based number of the last line returned.
 	Number int64
 	// Unterminated is set when the last line that Next returned had no LF.
 	Unterminated bool
+}
+
+type numberedLine struct {
+	text   []byte
+	number int64
+	// rank is the line's key for SortBy.
+	rank int64
 }
 
 // NewReader returns a Reader that reads from r.
@@ -46,10 +55,10 @@ func NewReader(r io.Reader) *Reader {
 
 // Next returns the next line without its LF, or io.EOF at the end of the input. The line is valid until the next call.
 func (l *Reader) Next() ([]byte, error) {
-	if line := l.again; line != nil {
-		l.again = nil
-		l.Number++
-		return line, nil
+	if len(l.ahead) > 0 {
+		line := l.ahead[0]
+		l.ahead, l.Number = l.ahead[1:], line.number
+		return line.text, nil
 	}
 	line, err := l.r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
@@ -70,17 +79,36 @@ func (l *Reader) Next() ([]byte, error) {
 
 // Unread makes the next call of Next repeat line, which must be the result of the last call.
 func (l *Reader) Unread(line []byte) {
-	l.again = line
+	l.ahead = slices.Insert(l.ahead, 0, numberedLine{text: line, number: l.Number})
 	l.Number--
+}
+
+// SortBy reads the remaining lines into memory, and makes Next return them in the order of their ranks.
+func (l *Reader) SortBy(rank func(line []byte) int64) error {
+	var all []numberedLine
+	for {
+		line, err := l.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		all = append(all, numberedLine{bytes.Clone(line), l.Number, rank(line)})
+	}
+	slices.SortStableFunc(all, func(a, b numberedLine) int { return cmp.Compare(a.rank, b.rank) })
+	l.ahead = all
+	return nil
 }
 
 // WriteTo copies the input that Next has not returned yet, including a line that was passed to Unread.
 func (l *Reader) WriteTo(w io.Writer) (int64, error) {
-	var again []byte
-	if l.again != nil {
-		again, l.again = slices.Concat(l.again, []byte("\n")), nil
+	var ahead []byte
+	for _, line := range l.ahead {
+		ahead = append(append(ahead, line.text...), '\n')
 	}
-	return io.Copy(w, io.MultiReader(bytes.NewReader(again), l.r))
+	l.ahead = nil
+	return io.Copy(w, io.MultiReader(bytes.NewReader(ahead), l.r))
 }
 
 // ReadAll returns the entire input as one line, including any final LF.
@@ -162,11 +190,27 @@ func Unescape(s string) string {
 	return s
 }
 
+// CheckFirstLine rejects text in UTF-16, whose lines an LF would split in the middle of a character. Binary data can also
+// start with a byte order mark, so the line must continue with a printable ASCII character and end where UTF-16 does.
+func CheckFirstLine(line []byte) error {
+	if !hasUTF16Mark(line) || len(line) < 4 {
+		return nil
+	}
+	first, remainder := binary.LittleEndian.Uint16(line[2:]), 0
+	if line[0] == 0xfe {
+		first, remainder = binary.BigEndian.Uint16(line[2:]), 1
+	}
+	if first >= ' ' && first <= '~' && len(line)%2 == remainder {
+		return &InvalidError{1, "is UTF-16; convert the input with iconv -f UTF-16 -t UTF-8, or store it as one record with --input whole"}
+	}
+	return nil
+}
+
 // EncodingWarning returns a warning if the line looks like it comes from a Windows text file, or "" otherwise.
 func EncodingWarning(line []byte) string {
 	switch {
-	case bytes.HasPrefix(line, []byte{0xff, 0xfe}), bytes.HasPrefix(line, []byte{0xfe, 0xff}):
-		return "the input is UTF-16, so line endings are not recognized; convert it with iconv -f UTF-16 -t UTF-8"
+	case hasUTF16Mark(line):
+		return "the input starts with the byte order mark of UTF-16; if it is text, convert it with iconv -f UTF-16 -t UTF-8"
 	case bytes.HasPrefix(line, []byte("\ufeff")):
 		return "the first line starts with a byte order mark, which is kept in the record; remove it with sed '1s/^\\xef\\xbb\\xbf//'"
 	case bytes.HasSuffix(line, []byte("\r")):

@@ -65,8 +65,11 @@ var errArray = errors.New("the line is a JSON array, expected one object per lin
 
 // isUTF16 reports whether line starts with a UTF-16 byte order mark, or with "{" encoded as UTF-16.
 func isUTF16(line []byte) bool {
-	return bytes.HasPrefix(line, []byte{0xff, 0xfe}) || bytes.HasPrefix(line, []byte{0xfe, 0xff}) ||
-		bytes.HasPrefix(line, []byte("{\x00")) || bytes.HasPrefix(line, []byte("\x00{"))
+	return hasUTF16Mark(line) || bytes.HasPrefix(line, []byte("{\x00")) || bytes.HasPrefix(line, []byte("\x00{"))
+}
+
+func hasUTF16Mark(line []byte) bool {
+	return bytes.HasPrefix(line, []byte{0xff, 0xfe}) || bytes.HasPrefix(line, []byte{0xfe, 0xff})
 }
 
 // typicalFields is the number of fields in a line of an export with headers.

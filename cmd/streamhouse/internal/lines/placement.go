@@ -1,0 +1,134 @@
+package lines
+
+import (
+	"fmt"
+	"hash/crc32"
+	"hash/fnv"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+const adviseRepartition = "use a topic with %s, or add --repartition to choose new partitions by key"
+
+// The limits of the sample from which a partition count is inferred. Fewer keys could fit a count by chance.
+const (
+	minSampleKeys     = 8
+	maxSampleKeys     = 64
+	maxSampleKeyBytes = 1 << 10
+	maxInferredCount  = 10_000
+)
+
+// keyHashes are the default partitioners of the Java and Go clients, of librdkafka, and of Sarama.
+var keyHashes = []func(key []byte, partitions int32) int32{
+	func(key []byte, partitions int32) int32 { return client.ByKey(&client.Record{Key: key}, partitions) },
+	func(key []byte, partitions int32) int32 { return int32(crc32.ChecksumIEEE(key) % uint32(partitions)) },
+	func(key []byte, partitions int32) int32 {
+		h := fnv.New32a()
+		_, _ = h.Write(key) // a hash cannot fail
+		p := int32(h.Sum32()) % partitions
+		return max(p, -p)
+	},
+}
+
+// Placement keeps copied records in their partitions. It rejects a copy into a topic with another partition count,
+// because producers derive the partition of a key from that count: they would send the key's new records to another
+// partition than its copied ones, which breaks its order and its compaction.
+type Placement struct {
+	// Partitions is the partition count of the topic that gets the records.
+	Partitions int32
+	// Target names that topic in a sentence that ends with the count, as "topic orders has" does.
+	Target string
+	// Exact is set for an import, which requires a partition in every line.
+	Exact bool
+	// Ignore leaves all records to the producer's partitioner.
+	Ignore bool
+
+	// sample has the partitions of some keys, and highest is the highest partition. Both cover only the lines that do not
+	// state a partition count.
+	sample  map[string]int32
+	highest int32
+}
+
+// Partitioner is the [client.Partitioner] for records that have been passed to [Placement.Place].
+func Partitioner(r *client.Record, partitions int32) int32 {
+	if r.Partition == client.Unassigned {
+		return client.ByKey(r, partitions)
+	}
+	return r.Partition
+}
+
+// Place sets the partition of a record, or marks it as unassigned.
+func (p *Placement) Place(r *client.Record, o Origin, line int64) error {
+	if p.Ignore || !p.Exact && (!o.HasPartition || o.Partition == int64(client.Unassigned)) {
+		r.Partition = client.Unassigned
+		return nil
+	}
+	if problem := p.findProblem(r, o); problem != "" {
+		return &InvalidError{line, problem}
+	}
+	r.Partition = int32(o.Partition)
+	if o.Partitions != 0 {
+		return nil
+	}
+	p.highest = max(p.highest, r.Partition)
+	if len(r.Key) > 0 && len(r.Key) <= maxSampleKeyBytes && len(p.sample) < maxSampleKeys {
+		if p.sample == nil {
+			p.sample = make(map[string]int32)
+		}
+		p.sample[string(r.Key)] = r.Partition
+	}
+	return nil
+}
+
+// findProblem completes the sentence "line N ...", or returns "" if the record can keep its partition.
+func (p *Placement) findProblem(r *client.Record, o Origin) string {
+	switch count := int64(p.Partitions); {
+	case !o.HasPartition:
+		return `has no field "partition"; add --repartition to choose partitions by key`
+	case o.Partition < 0 || o.Partition >= fsm.MaxPartitions:
+		return fmt.Sprintf("has partition %d; expected 0 to %d", o.Partition, fsm.MaxPartitions-1)
+	case o.Partitions != 0 && (o.Partitions <= o.Partition || o.Partitions > fsm.MaxPartitions):
+		return fmt.Sprintf("has topic_partitions %d; expected %d to %d", o.Partitions, o.Partition+1, fsm.MaxPartitions)
+	// An import of records without keys can leave further partitions empty, because it has no key to split.
+	case o.Partitions > count, o.Partitions != 0 && o.Partitions < count && (r.Key != nil || !p.Exact):
+		stated := output.Count(o.Partitions, "partition")
+		return fmt.Sprintf("is from a topic with %s, but %s %d; "+adviseRepartition, stated, p.Target, count, stated)
+	case o.Partition >= count:
+		return fmt.Sprintf("is from partition %d, but %s %s; "+adviseRepartition,
+			o.Partition, p.Target, output.Count(count, "partition"), "as many partitions as the original")
+	case o.NewKey && count > 1:
+		return "gets another key from --key-subject, which belongs in another partition; add --repartition to choose new partitions by key"
+	default:
+		return ""
+	}
+}
+
+// End returns an error if the keys show that the lines which state no partition count come from a topic with another.
+func (p *Placement) End() error {
+	if len(p.sample) < minSampleKeys || p.explainsSample(p.Partitions) {
+		return nil
+	}
+	for count := p.highest + 1; count <= maxInferredCount; count++ {
+		if p.explainsSample(count) {
+			inferred := output.Count(count, "partition")
+			return fmt.Errorf("the keys of the input are placed as in a topic with %s, but %s %d; "+adviseRepartition,
+				inferred, p.Target, p.Partitions, inferred)
+		}
+	}
+	return nil // The application has a partitioner of its own.
+}
+
+// explainsSample reports whether a common partitioner puts the sampled keys where they are.
+func (p *Placement) explainsSample(count int32) bool {
+	return slices.ContainsFunc(keyHashes, func(hash func([]byte, int32) int32) bool {
+		for key, partition := range p.sample {
+			if hash([]byte(key), count) != partition {
+				return false
+			}
+		}
+		return true
+	})
+}
