@@ -143,7 +143,8 @@ func (e *Error) Error() string {
 	if msg == "" {
 		msg = strings.ToLower(e.Code.String())
 	}
-	if e.Reason == "" {
+	// A well-formed record that its topic rejects shares its reason with a corrupt batch, which would mislead a reader.
+	if e.Reason == "" || e.Reason == "CORRUPT_BATCH" && e.Metadata["field"] != "" {
 		return msg
 	}
 	return msg + " (" + string(e.Reason) + ")"
