@@ -214,8 +214,8 @@ func (r *topicRequest) checkNewTopic(t NewTopic) (map[string]string, error) {
 	return r.checkConfig("config", t.Config, nil, nil)
 }
 
-// checkConfig validates the configs that a request sets, and returns them in their stored form. stored holds the topic's
-// configs, of which the request removes those in unset.
+// checkConfig validates the configs that a request sets, and returns them in their stored form. stored holds the
+// topic's configs, of which the request removes those in unset.
 func (r *topicRequest) checkConfig(field string, input, stored map[string]string, unset []string) (map[string]string, error) {
 	config, err := r.parseConfig(input)
 	if err == nil {

@@ -105,7 +105,7 @@ func TestCopyIntoAnotherPartitionCountWritesNothing(t *testing.T) {
 			s.requireNothingWritten(text, "new --create 5"+mode, stated+"--create is 5")
 		}
 	}
-	s.requireNothingWritten(withoutFields(plain, "topic_partitions"), "two --import", `line \d+ is from partition 2, but topic two has 2`)
+	s.requireNothingWritten(withoutFields(plain, "topic_partitions"), "two --import", `line \d+ is from partition 2, .* topic two has 2`)
 	require.Empty(t, s.ok("", "consume", "two"))
 	require.Equal(t, "src\ntwo\n", s.ok("", "topic", "list", "-o", "value"))
 }

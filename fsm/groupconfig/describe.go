@@ -59,8 +59,8 @@ func explain(set map[string]string, name string) (usable, note string) {
 	}
 }
 
-// effectOf returns Entry.Usable for a config that a group sets, and the value that applies given the other configs. If that
-// is not the group's value, why gives the reason.
+// effectOf returns Entry.Usable for a config that a group sets, and the value that applies given the other configs. If
+// that is not the group's value, why gives the reason.
 func effectOf(set map[string]string, name string) (usable, applies string, why error) {
 	d := definitions[name]
 	usable, why = d.interpret(set[name])

@@ -207,9 +207,9 @@ func ParseChange(change fsm.GroupConfigChange) (fsm.GroupConfigChange, error) {
 	return change, nil
 }
 
-// Check returns an error if a change leaves a group with a value that cannot take effect, or with configs that contradict
-// each other or the topics that it consumes as a queue. An earlier release or a mirror can have stored such values, and
-// they do not block a change of other configs.
+// Check returns an error if a change leaves a group with a value that cannot take effect, or with configs that
+// contradict each other or the topics that it consumes as a queue. An earlier release or a mirror can have stored such
+// values, and they do not block a change of other configs.
 func Check(before, config map[string]string, topics []*fsm.Topic) error {
 	v := values(config)
 	changed := func(name string) bool {

@@ -30,8 +30,8 @@ var (
 	headerFields = []string{"key", "value", "value_base64"}
 )
 
-// timeLayouts are the accepted forms of the field "time": RFC 3339, and the forms in which DuckDB and PostgreSQL write a
-// time with a zone.
+// timeLayouts are the accepted forms of the field "time": RFC 3339, and the forms in which DuckDB and PostgreSQL write
+// a time with a zone.
 var timeLayouts = []string{time.RFC3339, time.DateTime + "Z07", time.DateTime + "Z07:00", time.DateTime + "Z07:00:00"}
 
 var (

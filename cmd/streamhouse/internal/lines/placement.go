@@ -97,8 +97,8 @@ func (p *Placement) findProblem(r *client.Record, o Origin) string {
 		stated := output.Count(o.Partitions, "partition")
 		return fmt.Sprintf("is from a topic with %s, but %s %d; "+adviseRepartition, stated, p.Target, count, stated)
 	case o.Partition >= count:
-		return fmt.Sprintf("is from partition %d, but %s %s; "+adviseRepartition,
-			o.Partition, p.Target, output.Count(count, "partition"), "as many partitions as the original")
+		return fmt.Sprintf("is from partition %d, so it needs at least %d partitions, but %s %d; "+adviseRepartition,
+			o.Partition, o.Partition+1, p.Target, count, "as many partitions as the original")
 	case o.NewKey && count > 1:
 		return "gets another key from --key-subject, which belongs in another partition; add --repartition to choose new partitions by key"
 	default:

@@ -190,8 +190,9 @@ func Unescape(s string) string {
 	return s
 }
 
-// CheckFirstLine rejects text in UTF-16, whose lines an LF would split in the middle of a character. Binary data can also
-// start with a byte order mark, so the line must continue with a printable ASCII character and end where UTF-16 does.
+// CheckFirstLine rejects text in UTF-16, whose lines an LF would split in the middle of a character. Binary data can
+// also start with a byte order mark, so the line must continue with a printable ASCII character and end where UTF-16
+// does.
 func CheckFirstLine(line []byte) error {
 	if !hasUTF16Mark(line) || len(line) < 4 {
 		return nil
