@@ -120,8 +120,8 @@ func (s *Service) countTopic(ctx context.Context, view *fsm.View, queue string, 
 	return total.Load(), err == nil
 }
 
-// CoveredLetters returns the offsets that redrives of a queue have covered, for each partition of a dead-letter topic. It
-// checks no permission.
+// CoveredLetters returns the offsets that redrives of a queue have covered, for each partition of a dead-letter topic.
+// It checks no permission.
 func (s *Service) CoveredLetters(ctx context.Context, view *fsm.View, queue string, topic *fsm.Topic) ([]offsetset.Set, error) {
 	if !hasRedriven(view, queue, topic) {
 		return nil, nil
