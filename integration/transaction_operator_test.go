@@ -115,8 +115,11 @@ func (o *operatorTest) testCommands(t *testing.T) {
 	o.prometheus.WaitValue(scrapeTimeout, `round(100000 * sum(streamhouse_transaction_limit_usage_ratio{limit="open_parts"}))`, 4)
 	o.prometheus.WaitValue(scrapeTimeout, "max(streamhouse_transaction_overdue_seconds)", 0)
 
-	o.cli(t, n, "txn", "abort", stuck)
-	o.cli(t, n, "txn", "abort", stuck) // a repeat succeeds, and is not counted
+	_, preview, code := runCLI(callContext(t), t, n, "txn", "abort", stuck)
+	require.Equal(t, 2, code)
+	require.Regexp(t, `(?s)is open, .* it writes to orders .*--yes`, preview)
+	o.cli(t, n, "txn", "abort", stuck, "--yes")
+	o.cli(t, n, "txn", "abort", stuck, "--yes") // a repeat succeeds, and is not counted
 	waitOutput(t, n, `BLOCKED BY.*\n1 +2 +newer .*\n2 +0 +newer .*\n(\n|$)`, "topic", "describe", "orders")
 	require.Error(t, producer.EndTransaction(callContext(t), kgo.TryCommit), "the producer is fenced")
 	require.Equal(t, 1, strings.Count(o.cli(t, n, "cluster", "events"), "An operator aborted the transaction"))
@@ -199,11 +202,11 @@ func (o *operatorTest) testUnavailableShard(t *testing.T) {
 	for _, n := range victims {
 		n.Kill()
 	}
-	o.cli(t, survivor, "txn", "abort", undelivered)
+	o.cli(t, survivor, "txn", "abort", undelivered, "--yes")
 	waitOutput(t, survivor, fmt.Sprintf(`\na-\d+ +aborting .*\nb-\d+ +unknown .* orders %d\n$`, kept.Number), "txn", "list")
 	_, stderr, code := runCLI(callContext(t), t, survivor, "txn", "list")
 	require.Equal(t, 1, code)
-	require.Regexp(t, `the list may be incomplete, because shards? \S+ did not respond`, stderr)
+	require.Regexp(t, `the result is incomplete: shards? \S+ did not respond`, stderr)
 	o.waitCondition(t, "TransactionMarkersUndelivered", 1)
 	o.waitCondition(t, "TransactionOverdue", 1)
 
@@ -212,7 +215,7 @@ func (o *operatorTest) testUnavailableShard(t *testing.T) {
 	}
 	o.waitCondition(t, "TransactionMarkersUndelivered", 0)
 	o.waitCondition(t, "TransactionOverdue", 0)
-	o.cli(t, survivor, "txn", "abort", uncoordinated)
+	o.cli(t, survivor, "txn", "abort", uncoordinated, "--yes")
 	o.waitFinished(t)
 }
 

@@ -83,8 +83,8 @@ func noteTypos(n *source.Notices, spec, previous *metav1.MirrorSpec, listing *so
 		if fsm.ValidateName(name) != nil || slices.Contains(accepted, name) {
 			continue
 		}
-		if closest := spelling.Closest(name, known); len(closest) > 0 {
-			n.Addf(noticeTypo, name, "the source has no such topic%s", spelling.Hint(closest[:min(len(closest), maxListed)]))
+		if meant := spelling.Misspelled(name, known); len(meant) > 0 {
+			n.Addf(noticeTypo, name, "the source has no such topic%s", spelling.Hint(meant[:min(len(meant), maxListed)]))
 		}
 	}
 }

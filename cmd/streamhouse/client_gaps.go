@@ -32,13 +32,22 @@ func clientGaps(list client.ClientList, since time.Duration) (gaps []string) {
 	return gaps
 }
 
-// noteClientGaps prints a note for each gap, and one if --limit has truncated the list.
+// noteClientGaps marks a list as incomplete if it lacks clients. A restart only gets a note, because every node has started
+// at some time, and so does a --limit that the user has chosen.
 func (a *app) noteClientGaps(list client.ClientList, since time.Duration) {
-	for _, gap := range clientGaps(list, since) {
+	for _, gap := range clientGaps(client.ClientList{RestartedNodes: list.RestartedNodes}, since) {
 		a.logf("note: %s", gap)
 	}
-	if list.Total > len(list.Clients) {
-		a.logf("note: the list has %d of %d clients; raise --limit or add a filter", len(list.Clients), list.Total)
+	for _, gap := range clientGaps(client.ClientList{MissingNodes: list.MissingNodes, OverflowedNodes: list.OverflowedNodes}, since) {
+		a.incomplete("%s", gap)
+	}
+	const truncated = "the list has %d of %d clients; raise --limit or add a filter"
+	switch {
+	case list.Total <= len(list.Clients):
+	case a.command.Flags().Changed("limit"):
+		a.logf("note: "+truncated, len(list.Clients), list.Total)
+	default:
+		a.incomplete(truncated, len(list.Clients), list.Total)
 	}
 }
 

@@ -160,14 +160,22 @@ func TestIncompleteListOfClientsIsNotEmpty(t *testing.T) {
 		`overflowed_nodes: "n1"`:      "node n1 had too many clients, so some are missing or count as (other)",
 	} {
 		s.serveClients(response)
-		for line, code := range map[string]int{"client list --since 1h -o json": exitOK, "client describe x --since 1h": exitFailed} {
-			s.requireNotes(code, line, note)
-			require.Contains(t, s.line(line).stderr, "is known from the last 1h, but the list is incomplete")
+		codes := map[string]int{"list": exitFailed, "list --partial": exitOK, "describe x": exitFailed}
+		if strings.HasPrefix(response, "restarted") {
+			codes["list"] = exitOK
+		}
+		for line, code := range codes {
+			r := s.line("client " + line + " --since 1h -o json")
+			require.Equal(t, code, r.code, "%s: %s", line, r.stderr)
+			require.Contains(t, r.stderr, note)
+			require.Contains(t, r.stderr, "is known from the last 1h, but the list is incomplete")
 		}
 	}
+	s.serveClients(`total: 9 clients {name: "a"}`)
+	s.requireNotes(exitOK, "client list --limit 1", "the list has 1 of 9 clients; raise --limit or add a filter")
+	require.Equal(t, exitFailed, s.line("client list").code, "the user has not chosen the limit")
 	s.serveClients(`total: 9 missing_nodes: "n2" clients {name: "a"}`)
 	const missing = "the clients of node n2 are missing (no response, removed, or an older release)"
-	s.requireNotes(exitOK, "client list --limit 1", missing, "the list has 1 of 9 clients; raise --limit or add a filter")
 	s.requireNotes(exitOK, "topic describe orders", missing,
 		"only 1 of the topic's 9 clients are shown; see streamhouse client list --topic orders")
 }

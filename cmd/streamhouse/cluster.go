@@ -85,11 +85,6 @@ func (a *app) nodeChangeCommand(c *connection, change func(*client.Admin, contex
 	cmd.Args = exactArgs("NODE")
 	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 		node := args[0]
-		if name == "decommission" { // A drain can be undone.
-			if err := a.nameCluster(ctx, c, admin); err != nil {
-				return err
-			}
-		}
 		if err := change(admin, ctx, node); err != nil {
 			return err
 		}

@@ -159,9 +159,21 @@ at an imbalance of 1.00.`,
 			if err != nil {
 				return err
 			}
+			if nodes := unreportedNodes(&b); len(nodes) > 0 && c.format != output.Value {
+				a.incomplete("the load of %s is unknown", describeNames("node", nodes))
+			}
 			return a.showBalance(c.format, &b)
 		}),
 	})
+}
+
+func unreportedNodes(b *client.Balance) (nodes []string) {
+	for _, n := range b.Nodes {
+		if !n.Reported {
+			nodes = append(nodes, n.Node)
+		}
+	}
+	return nodes
 }
 
 func (a *app) showBalance(format output.Format, b *client.Balance) error {
@@ -170,7 +182,7 @@ func (a *app) showBalance(format output.Format, b *client.Balance) error {
 	}
 	head := &output.Rows{Titles: []string{"Balancer", balanceModeTexts[b.Mode]}, Style: a.style}
 	imbalance, noPlan := fmt.Sprintf("%.2f, measured over %s", b.Imbalance, units.FormatAge(b.Window)), "nothing to do"
-	if slices.ContainsFunc(b.Nodes, func(n client.NodeLoad) bool { return !n.Reported }) {
+	if len(unreportedNodes(b)) > 0 {
 		imbalance, noPlan = imbalance+", from incomplete reports", "none, and not all nodes have reported"
 	}
 	head.Add("Imbalance", imbalance)

@@ -54,7 +54,7 @@ remain.`,
 		return nil
 	}
 	decommissionOne := cmd.RunE
-	decommissionAbove := c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, _ []string) error {
+	decommissionAbove := c.adminRunE(a, func(ctx context.Context, admin *client.Admin, _ []string) error {
 		return a.shrink(ctx, admin, c.format, size)
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -66,7 +66,7 @@ that restarts forgets its events, but the other nodes still know what they have 
 
 func (a *app) showEvents(format output.Format, history client.Events) error {
 	if len(history.MissingNodes) > 0 {
-		a.logf("no events from %s; the list shows what the other nodes have seen", strings.Join(history.MissingNodes, ", "))
+		a.incomplete("no events from %s, so the list shows only what the other nodes have seen", strings.Join(history.MissingNodes, ", "))
 	}
 	j := eventsJSON{Events: []eventJSON{}, MissingNodes: append([]string{}, history.MissingNodes...)}
 	rows := a.newTable("TIME", "SEVERITY", "KIND", "MESSAGE")

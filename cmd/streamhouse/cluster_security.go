@@ -32,9 +32,6 @@ it is denied. Only an administrator can enable enforcement.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			if len(args) == 1 {
-				if err := a.nameCluster(ctx, &c, admin); err != nil {
-					return err
-				}
 				if err := admin.SetSecurityMode(ctx, strings.ToLower(args[0])); err != nil {
 					return err
 				}

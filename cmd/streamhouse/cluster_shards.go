@@ -176,14 +176,15 @@ func (a *app) listShards(ctx context.Context, admin *client.Admin, format output
 	if err != nil {
 		return err
 	}
+	a.checkCurrent(admin)
 	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
 	defer cancel()
 	j := shardListJSON{Shards: []shardEntryJSON{}}
 	b, err := admin.GetBalance(ctx)
 	if err == nil {
 		j.Auto, j.Target, j.ShrinkTo = &b.AutoShards, &b.ShardTarget, b.ShrinkTo
-	} else if !errors.Is(err, client.ErrFeatureLevelTooLow) {
-		a.logf("failed to get the settings and the sizes of the shards: %v", clienterr.StripAddress(err))
+	} else if !errors.Is(err, client.ErrFeatureLevelTooLow) && format != output.Value {
+		a.incomplete("failed to get the settings and the sizes of the shards: %v", clienterr.StripAddress(err))
 	}
 	rows := a.newTable("SHARD", "STATE", "LEADER", "REPLICAS", "PARTITIONS", "SLOTS")
 	for _, s := range c.Shards {

@@ -137,6 +137,7 @@ remembers the last error until it loses the shard, also if a later attempt succe
 			if err != nil {
 				return err
 			}
+			a.checkCurrent(admin)
 			return a.showStorage(c.format, s)
 		}),
 	})

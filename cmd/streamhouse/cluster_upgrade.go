@@ -46,7 +46,7 @@ func (a *app) finishUpgrade() *cobra.Command {
 support them. After that, nodes can no longer be downgraded.`,
 		Example: `  streamhouse cluster finish-upgrade`,
 		Args:    exactArgs(),
-		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, _ []string) error {
+		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, _ []string) error {
 			if err := admin.FinishUpgrade(ctx); err != nil {
 				return err
 			}

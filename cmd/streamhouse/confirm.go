@@ -7,28 +7,8 @@ import (
 	"io"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/streamhouse/streamhouse/client"
 )
-
-// withDestructiveAdmin is like withAdmin for a destructive command. It names the cluster before it runs fn.
-func (c *connection) withDestructiveAdmin(ctx context.Context, a *app, fn func(context.Context, *client.Admin) error) error {
-	return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-		if err := a.nameCluster(ctx, c, admin); err != nil {
-			return err
-		}
-		return fn(ctx, admin)
-	})
-}
-
-// destructiveRunE is like adminRunE for a destructive command. A command that first validates its flags calls
-// withDestructiveAdmin instead, so that a usage error does not wait for the cluster.
-func (c *connection) destructiveRunE(a *app, fn adminCommand) func(*cobra.Command, []string) error {
-	return a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
-		return c.withDestructiveAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error { return fn(ctx, admin, args) })
-	})
-}
 
 // withConfirmedAdmin is like withAdmin, and calls prompt if ask is set. The time that the user takes does
 // not count toward --timeout, so prompt must use its context only for requests. One client serves all steps, so that

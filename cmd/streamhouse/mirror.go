@@ -61,6 +61,13 @@ after a promotion, or if --allow-takeover names it.`,
 			if err := checkMirrorFlags(&spec); err != nil {
 				return err
 			}
+			err := a.checkMirrorTypos(&spec, func() ([]client.MirrorNotice, error) {
+				plan, err := admin.PlanMirror(ctx, args[0], spec)
+				return plan.Notices, err
+			})
+			if err != nil {
+				return err
+			}
 			create := admin.CreateMirror
 			if dryRun {
 				create = admin.PlanMirror
@@ -188,6 +195,7 @@ func (a *app) mirrorList() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.checkCurrent(admin)
 			list, names := make([]mirrorJSON, 0), []string(nil)
 			rows := a.newTable("NAME", "SOURCE", "STATE", "TOPICS", "LAG", "LAG SECONDS", "RATE", "REMAINING", "PROBLEM")
 			for i := range mirrors {

@@ -51,7 +51,7 @@ terminal, and otherwise requires --yes.`,
 		Args: exactArgs("NAME"),
 	}
 	flags := cmd.Flags()
-	cmd.RunE = f.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) (err error) {
+	cmd.RunE = f.changeRunE(a, func(ctx context.Context, admin *client.Admin, args []string) (err error) {
 		change.Spec.Source, change.Spec.MaxBytesPerSecond, change.DryRun = mapStrings(change.Spec.Source, strings.TrimSpace), int64(rate), f.DryRun
 		switch change.Fields, err = alteredMirrorFields(flags, unset); {
 		case err != nil:
@@ -94,10 +94,17 @@ func alteredMirrorFields(flags *pflag.FlagSet, unset []string) (fields []client.
 }
 
 func (a *app) alterMirror(ctx context.Context, admin *client.Admin, f *mirrorChangeFlags, name string, change *client.MirrorAlteration) error {
+	dryRun := *change
+	dryRun.DryRun = true
+	err := a.checkMirrorTypos(&change.Spec, func() ([]client.MirrorNotice, error) {
+		plan, err := admin.AlterMirror(ctx, name, dryRun)
+		return plan.Notices, err
+	})
+	if err != nil {
+		return err
+	}
 	if change.DeleteTopics || change.AcceptRemovals {
 		err := a.confirmMirrorChange(ctx, admin, f, "this change can delete data that the source no longer has", func() (*output.Rows, error) {
-			dryRun := *change
-			dryRun.DryRun = true
 			plan, err := admin.AlterMirror(ctx, name, dryRun)
 			rows := a.newTable("EFFECT")
 			for _, topic := range plan.DeletedTopics {

@@ -46,6 +46,6 @@ func TestMirrorAlterNamesOnlyTheGivenFields(t *testing.T) {
 func TestMirrorIsNotCreatedByANodeThatIgnoresExclusions(t *testing.T) {
 	t.Parallel()
 	s := newMirrorScript(t, fromText(t, &streamhousev1.CreateMirrorResponse{}, exampleMirror))
-	require.Contains(t, s.mirror("create old --source k:1 --topics * --exclude-topics logs").stderr, "upgrade all nodes")
+	require.Contains(t, s.mirror("create old --source k:1 --topics * --exclude-topics logs --new").stderr, "upgrade all nodes")
 	s.requireRequest(0, `name: "old" dry_run: true spec {source: "k:1" topics: ".*" exclude_topics: "logs" interval_ms: 2000}`)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -28,6 +29,24 @@ func (f *mirrorChangeFlags) yesFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 }
 
+// changeRunE is like longAdminRunE, and first names the mirror's source.
+func (f *mirrorChangeFlags) changeRunE(a *app, fn adminCommand) func(*cobra.Command, []string) error {
+	return f.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+		a.nameSource(ctx, admin, args[0])
+		return fn(ctx, admin, args)
+	})
+}
+
+// nameSource tells the user from where a mirror copies. After an error, the command's own request shows what is wrong.
+func (a *app) nameSource(ctx context.Context, admin *client.Admin, name string) {
+	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
+	defer cancel()
+	mirrors, _ := admin.ListMirrors(ctx)
+	if i := slices.IndexFunc(mirrors, func(m client.Mirror) bool { return m.Name == name }); i >= 0 {
+		a.logf("mirror %s copies to this cluster from %s", name, output.EscapeLine(mirrorSourceText(&mirrors[i])))
+	}
+}
+
 // confirmMirrorChange asks the user to confirm a change that loses records. preview makes a dry run, and returns what
 // the user should see first.
 func (a *app) confirmMirrorChange(
@@ -36,9 +55,6 @@ func (a *app) confirmMirrorChange(
 	ask := !f.yes && !f.DryRun
 	if ask && !output.IsTerminal(a.stdin) {
 		return usagef("%s; check it with --dry-run, and confirm it with --yes", warning)
-	}
-	if err := a.nameCluster(ctx, &f.connection, admin); err != nil {
-		return err
 	}
 	if !ask {
 		return nil
@@ -76,7 +92,7 @@ func (a *app) mirrorChangeCommand(
 	f *mirrorChangeFlags, cmd *cobra.Command, hint string, change func(context.Context, *client.Admin, string) (client.MirrorChange, error),
 ) *cobra.Command {
 	cmd.Args = exactArgs("NAME")
-	cmd.RunE = f.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+	cmd.RunE = f.changeRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 		result, err := change(ctx, admin, args[0])
 		if err != nil {
 			return withMirrorFlagNames(err)
@@ -120,27 +136,48 @@ func (a *app) mirrorResume() *cobra.Command {
 		Use:   "resume NAME",
 		Short: "Continue copying after a pause or a fault",
 		Long: `Continue copying after a pause, a fault, or a recovery of this cluster. A topic stops again if
-its fault persists, and notices name the topics that remain stopped.
+its fault persists. If a topic remains stopped, the others continue and the command fails.
 
 With --skip, a topic with a gap continues at the oldest record that the source still has, and
 a stale topic continues although it may lack tombstones. Nothing that was copied is deleted.
 
 A mirror waits while the source sends no records for offsets that it should have. If the status
 of a compacted topic asks for it, --skip with the topic's exact name confirms that compaction
-has removed them. Do not confirm that for a source that is only slow: the records would be lost.`,
+has removed them. Do not confirm that for a source that is only slow: the records would be lost.
+The command therefore asks for confirmation on a terminal, and otherwise requires --yes.`,
 		Example: `  streamhouse mirror resume old
   streamhouse mirror resume old --topics orders --skip --dry-run`,
 	}
 	f.scopeFlags(cmd, "resume only these topics")
 	cmd.Flags().BoolVar(&skip, "skip", false, "accept the loss of records that the source deleted before they were copied")
+	f.yesFlag(cmd)
 	return a.mirrorChangeCommand(&f, cmd, watchHint, func(ctx context.Context, admin *client.Admin, name string) (client.MirrorChange, error) {
 		if skip {
-			if err := a.nameCluster(ctx, &f.connection, admin); err != nil {
+			if err := a.confirmSkip(ctx, admin, &f, name); err != nil {
 				return client.MirrorChange{}, err
 			}
 		}
-		return admin.ResumeMirror(ctx, name, f.MirrorScope, skip)
+		change, err := admin.ResumeMirror(ctx, name, f.MirrorScope, skip)
+		// The other topics continue, because the source's retention would delete their records while they wait.
+		if gaps := mirrorGaps(change.Notices, nil); len(gaps) > 0 {
+			a.incomplete("%s", output.EscapeLine(mirrorNoticeText(gaps[0])))
+		}
+		return change, err
 	})
+}
+
+// confirmSkip asks for confirmation if a skip passes offsets that the source may still have. That applies to a topic
+// that is waiting and not stopped. The records of a gap are already lost.
+func (a *app) confirmSkip(ctx context.Context, admin *client.Admin, f *mirrorChangeFlags, name string) error {
+	if f.yes || f.DryRun || len(f.Topics) == 0 {
+		return nil
+	}
+	plan, err := admin.ResumeMirror(ctx, name, client.MirrorScope{Topics: f.Topics, DryRun: true}, true)
+	if err != nil || !slices.ContainsFunc(plan.Topics, func(t client.MirrorTopic) bool { return isCopying(t.State) }) {
+		return err
+	}
+	const warning = "--skip permanently loses the records at the skipped offsets if the source is only slow"
+	return a.confirmMirrorChange(ctx, admin, f, warning, func() (*output.Rows, error) { return a.mirrorNoticesTable(plan.Notices), nil })
 }
 
 func (a *app) mirrorReset() *cobra.Command {
@@ -189,7 +226,7 @@ It then asks for confirmation on a terminal, and otherwise requires --yes.`,
 		Example: `  streamhouse mirror delete old
   streamhouse mirror delete trial --delete-topics`,
 		Args: exactArgs("NAME"),
-		RunE: f.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+		RunE: f.changeRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			return a.deleteMirror(ctx, admin, &f, args[0], deleteTopics)
 		}),
 	}
@@ -208,9 +245,6 @@ func (a *app) deleteMirror(ctx context.Context, admin *client.Admin, f *mirrorCh
 		if err != nil {
 			return err
 		}
-	}
-	if err := a.nameCluster(ctx, &f.connection, admin); err != nil {
-		return err
 	}
 	topics, err := admin.DeleteMirror(ctx, name, client.MirrorDeletion{DeleteTopics: deleteTopics, DryRun: f.DryRun})
 	if errors.Is(err, client.ErrWrongMirrorState) && !deleteTopics {

@@ -6,8 +6,11 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client/clienttest"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -107,4 +110,51 @@ func TestTopicCommandsNameTheMirror(t *testing.T) {
 	require.Contains(t, s.ok("", "topic", "describe", "orders", "--partial"), "\nMirror old copies this topic")
 	require.Contains(t, s.ok("", "topic", "describe", "orders", "--partial", "-o", "json"), `"mirror": "old"`)
 	require.NotContains(t, s.ok("", "topic", "describe", "logs", "--partial"), "Mirror")
+}
+
+func TestMirrorChangesNameTheSource(t *testing.T) {
+	s := newMirrorShell(t)
+	for _, line := range []string{"pause old", "resume old", "alter old --interval 1s", "promote old --force", "delete old --dry-run"} {
+		require.Contains(t, s.mirror(line).stderr, "mirror old copies to this cluster from "+s.flags[1]+" (cluster ", line)
+	}
+}
+
+func TestSkipOfOffsetsThatTheSourceMayHaveNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	topic := func(state string) any {
+		return fromText(t, &streamhousev1.ResumeMirrorResponse{}, `topics {name: "t" state: "`+state+`"}`)
+	}
+	s := newMirrorScript(t, topic("mirroring"), topic("mirroring"), topic("gap"), topic("mirroring"))
+	r := s.mirror("resume old --topics t --skip")
+	require.Equal(t, exitUsage, r.code)
+	require.Contains(t, r.stderr, "--yes")
+	s.requireRequest(0, `name: "old" topics: "t" skip: true dry_run: true`)
+	require.Equal(t, exitOK, s.mirror("resume old --topics t --skip --yes").code)
+	require.Equal(t, exitOK, s.mirror("resume old --topics t --skip").code, "the records of a gap are already lost")
+}
+
+func TestMirrorOfAMisspelledTopicNeedsNew(t *testing.T) {
+	t.Parallel()
+	const typo = `notices {kind: "typo" name: "ordres" message: "did you mean orders?"}`
+	for line, response := range map[string]any{
+		"create old --source k:1 --topics ordres": fromText(t, &streamhousev1.CreateMirrorResponse{}, typo),
+		"alter old --topics ordres":               fromText(t, &streamhousev1.AlterMirrorResponse{}, typo),
+	} {
+		s := newMirrorScript(t, response, response)
+		r := s.mirror(line)
+		require.Equal(t, exitFailed, r.code, line)
+		require.Regexp(t, `did you mean orders.*--new`, r.stderr)
+		require.True(t, s.requests[0].(interface{ GetDryRun() bool }).GetDryRun())
+		require.Equal(t, exitOK, s.mirror(line+" --new").code, line)
+	}
+}
+
+func TestPromotionFailsIfItCannotRuleOutNewTopics(t *testing.T) {
+	t.Parallel()
+	denied := clienttest.Error(codes.Unauthenticated, streamhousev1.ErrorReason_ERROR_REASON_UNAUTHENTICATED, "expired", nil)
+	r := newMirrorScript(t, fromText(t, &streamhousev1.PromoteMirrorResponse{}, `topics {name: "t" state: "promoting"}`),
+		statusResponse(t, `topics {name: "t" state: "promoted"}`), denied).mirror("promote old")
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stdout, "promoted")
+	require.Contains(t, r.stderr, "others may have appeared")
 }

@@ -48,7 +48,7 @@ and otherwise requires --yes.`,
   streamhouse mirror promote old --topics 'orders.*'
   streamhouse mirror promote primary --force`,
 		Args: exactArgs("NAME"),
-		RunE: f.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+		RunE: f.changeRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			if force {
 				return a.forcePromotion(ctx, admin, &f, args[0])
 			}
@@ -64,9 +64,6 @@ and otherwise requires --yes.`,
 }
 
 func (a *app) promoteMirror(ctx context.Context, admin *client.Admin, f *mirrorChangeFlags, name string, accept bool) error {
-	if err := a.nameCluster(ctx, &f.connection, admin); err != nil {
-		return err
-	}
 	started := time.Now()
 	change, err := admin.PromoteMirror(ctx, name, client.Promotion{MirrorScope: f.MirrorScope, Timeout: f.timeout, AcceptIncomplete: accept})
 	if err != nil {
@@ -122,7 +119,8 @@ func (a *app) awaitPromotion(ctx context.Context, admin *client.Admin, f *mirror
 func (a *app) checkAllPromoted(ctx context.Context, admin *client.Admin, name string) error {
 	s, err := admin.DescribeMirror(ctx, name, client.MirrorQuery{})
 	if err != nil {
-		a.logf("failed to check for topics that appeared during the promotion; run: streamhouse mirror status %s --check: %v", name, err)
+		return fmt.Errorf("the listed topics are promoted, but others may have appeared; run \"streamhouse mirror status %s --check\": %w",
+			name, err)
 	}
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.State != client.MirrorPromoted {

@@ -16,7 +16,7 @@ import (
 // mirrorHeading returns the first rows of a mirror's summary.
 func (a *app) mirrorHeading(m *client.Mirror) *output.Rows {
 	rows := a.newTable("Mirror", m.Name)
-	rows.Add("Source", fmt.Sprintf("%s (cluster %s)", strings.Join(m.Spec.Source, ","), cmp.Or(m.SourceClusterID, "without an ID")))
+	rows.Add("Source", mirrorSourceText(m))
 	rows.Add("Selects", patternsText(m.Spec.Topics, m.Spec.Groups))
 	if excluded := patternsText(m.Spec.ExcludeTopics, m.Spec.ExcludeGroups); excluded != "" {
 		rows.Add("Excludes", excluded)
@@ -34,6 +34,10 @@ func (a *app) mirrorHeading(m *client.Mirror) *output.Rows {
 		rows.Add("Limit", output.Bytes(m.Spec.MaxBytesPerSecond)+"/s")
 	}
 	return rows
+}
+
+func mirrorSourceText(m *client.Mirror) string {
+	return fmt.Sprintf("%s (cluster %s)", strings.Join(m.Spec.Source, ","), cmp.Or(m.SourceClusterID, "without an ID"))
 }
 
 func patternsText(topics, groups []string) string {

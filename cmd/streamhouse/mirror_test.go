@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
@@ -30,11 +31,17 @@ type mirrorScript struct {
 
 func newMirrorScript(t *testing.T, responses ...any) *mirrorScript {
 	t.Helper()
+	return newScript(t, &streamhousev1.MirrorService_ServiceDesc, responses...)
+}
+
+// newScript returns a node that implements only one service.
+func newScript(t *testing.T, service *grpc.ServiceDesc, responses ...any) *mirrorScript {
+	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	s := &mirrorScript{shell: &shell{t: t, flags: []string{"--addr", l.Addr().String()}}, responses: responses}
 	server := grpc.NewServer(grpc.UnaryInterceptor(s.respond), grpc.WaitForHandlers(true))
-	streamhousev1.RegisterMirrorServiceServer(server, streamhousev1.UnimplementedMirrorServiceServer{})
+	server.RegisterService(service, nil)
 	go func() { _ = server.Serve(l) }() // returns after Stop
 	t.Cleanup(func() {
 		server.Stop()
@@ -43,11 +50,15 @@ func newMirrorScript(t *testing.T, responses ...any) *mirrorScript {
 	return s
 }
 
-func (s *mirrorScript) respond(ctx context.Context, req any, _ *grpc.UnaryServerInfo, unimplemented grpc.UnaryHandler) (any, error) {
+func (s *mirrorScript) respond(_ context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+	unimplemented := grpcstatus.Error(codes.Unimplemented, "no response is prepared")
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if _, lists := req.(*streamhousev1.ListMirrorsRequest); lists && !s.nextIsAList() { // A change first names its source.
+		return nil, unimplemented
+	}
 	if !assert.NotEmpty(s.t, s.responses, "unexpected request %v", req) {
-		return unimplemented(ctx, req)
+		return nil, unimplemented
 	}
 	res := s.responses[0]
 	s.responses, s.requests = s.responses[1:], append(s.requests, req.(proto.Message))
@@ -55,6 +66,13 @@ func (s *mirrorScript) respond(ctx context.Context, req any, _ *grpc.UnaryServer
 		return nil, err
 	}
 	return res, nil
+}
+
+func (s *mirrorScript) nextIsAList() (is bool) {
+	if len(s.responses) > 0 {
+		_, is = s.responses[0].(*streamhousev1.ListMirrorsResponse)
+	}
+	return is
 }
 
 func (s *mirrorScript) requireRequest(i int, text string) {
@@ -97,7 +115,7 @@ func TestMirrorOutput(t *testing.T) {
 	s := newMirrorScript(t, fromText(t, &streamhousev1.CreateMirrorResponse{}, exampleMirror), list, status, status)
 	for _, step := range [][2]string{
 		{"mirror-create.txt", "create old --source k1:9092,k2:9092 --secret s --topics orders*,l{1,2}ogs --topics x --groups * --acls --cluster-acls " +
-			"--registry https://registry --keep --interval 500ms --max-bytes-per-second 50MiB --dry-run"},
+			"--registry https://registry --keep --interval 500ms --max-bytes-per-second 50MiB --dry-run --new"},
 		{"mirror-list.txt", "list"},
 		{"mirror-status.txt", "status old --partitions"},
 		{"mirror-status.json", "status old -o json --topics a,b"},

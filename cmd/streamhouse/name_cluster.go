@@ -11,13 +11,11 @@ import (
 // clusterNameTimeout limits the query for the name of the cluster.
 const clusterNameTimeout = 5 * time.Second
 
-// nameCluster tells the user on stderr which cluster c is connected to. It must precede the preview, the prompt and
-// the change of a destructive command, which must stop if it fails. withDestructiveAdmin ensures that, so only a
-// command that is destructive with certain flags, or that has no overall deadline, calls it directly. It sets
-// c.description for use in a prompt, such as "cluster prod at n1:50051". Later calls print nothing.
-func (a *app) nameCluster(ctx context.Context, c *connection, admin *client.Admin) error {
+// nameCluster tells the user on stderr which cluster c is connected to. It sets c.description for use in a prompt, such
+// as "cluster prod at n1:50051". Later calls print nothing.
+func (a *app) nameCluster(ctx context.Context, c *connection, admin *client.Admin) {
 	if c.description != "" {
-		return nil
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout/4, clusterNameTimeout)) // leave most of --timeout to the change
 	defer cancel()
@@ -29,5 +27,4 @@ func (a *app) nameCluster(ctx context.Context, c *connection, admin *client.Admi
 	text += " at " + c.target.String() // Many clusters have the default name.
 	c.description = output.EscapeLine(text)
 	a.logf("using %s", c.description)
-	return nil
 }

@@ -82,6 +82,7 @@ object store yet.`,
 			if err != nil {
 				return err
 			}
+			a.checkCurrent(admin)
 			if openOnly {
 				moves = withoutClosedMoves(moves)
 			}

@@ -98,7 +98,7 @@ func TestScalingCommandsChangeTheSettings(t *testing.T) {
 
 	s.meta.MustApply(t, fsm.ShardStateCommand(1, fsm.ShardDraining, 0))
 	s.meta.MustApply(t, &metav1.Command{Command: &metav1.Command_AddShard{AddShard: &metav1.AddShard{Shard: 2}}})
-	require.Regexp(t, `\n0 +active .*\n1 +draining .*\n2 +starting `, s.ok("", "cluster", "shards"))
+	require.Regexp(t, `\n0 +active .*\n1 +draining .*\n2 +starting `, s.ok("", "cluster", "shards", "--partial")) // no balancer
 	require.Regexp(t, `\nShards +3, shard 2 starting, shard 1 draining, `, s.ok("", "cluster", "status"))
 }
 

@@ -61,6 +61,14 @@ var (
 	groupsOnly   = []*nameKind{groupKind}
 	usersOnly    = []*nameKind{userKind}
 	subjectsOnly = []*nameKind{subjectKind}
+	// topicsOfTheSource has no kind, because only the nodes can look these names up; see checkMirrorTypos.
+	topicsOfTheSource = []*nameKind{}
+)
+
+// These texts are the help of --partial in several rows.
+const (
+	mayBeStale   = "succeed although the node cannot reach the metadata group"
+	lacksClients = "succeed although some clients are missing"
 )
 
 // rules has a row for each command that runs, by its path below the root.
@@ -73,26 +81,26 @@ var rules = map[string]rule{
 	"bench e2e":     {effect: changes},
 	"bench produce": {effect: changes},
 
-	"client describe": {},
-	"client list":     {unknown: []*nameKind{topicKind, groupKind}},
+	"client describe": {partial: lacksClients},
+	"client list":     {unknown: []*nameKind{topicKind, groupKind}, partial: lacksClients},
 
 	"cluster balance off":       {effect: changes},
 	"cluster balance on":        {effect: changes},
-	"cluster balance plan":      {},
+	"cluster balance plan":      {partial: "succeed although some nodes have not reported their load"},
 	"cluster balance plan-only": {effect: changes},
 	"cluster cordon":            {effect: changes},
 	"cluster decommission":      {effect: destroys},
 	"cluster drain":             {effect: changes},
-	"cluster events":            {},
+	"cluster events":            {partial: "succeed although some nodes do not respond"},
 	"cluster finish-upgrade":    {effect: destroys},
 	"cluster hold-upgrade":      {effect: changes},
 	"cluster rebuild-page":      {},
 	"cluster recover":           {confirm: "execute"},
 	"cluster security":          {effect: destroys, when: withArgument},
-	"cluster shards":            {effect: changes, when: withArgument},
+	"cluster shards":            {effect: changes, when: withArgument, partial: "succeed although the list may be stale, or lacks the sizes"},
 	"cluster shrink":            {effect: destroys, confirm: "yes"},
 	"cluster status":            {},
-	"cluster storage":           {},
+	"cluster storage":           {partial: mayBeStale},
 	"cluster transfer-leader":   {effect: changes},
 	"cluster uncordon":          {effect: changes},
 	"cluster undrain":           {effect: changes},
@@ -114,20 +122,20 @@ var rules = map[string]rule{
 
 	"health": {},
 
-	"mirror alter":   {effect: destroys, confirm: "yes"},
-	"mirror create":  {effect: changes},
+	"mirror alter":   {effect: destroys, confirm: "yes", unknown: topicsOfTheSource},
+	"mirror create":  {effect: changes, unknown: topicsOfTheSource},
 	"mirror delete":  {effect: destroys, confirm: "yes"},
-	"mirror list":    {},
+	"mirror list":    {partial: mayBeStale},
 	"mirror pause":   {effect: changes},
 	"mirror promote": {effect: destroys, confirm: "yes"},
 	"mirror reset":   {effect: destroys, confirm: "yes"},
-	"mirror resume":  {effect: destroys, confirm: "skip"},
+	"mirror resume":  {effect: destroys, confirm: "yes", partial: "succeed although some topics remain stopped"},
 	"mirror status":  {},
 	"mirror verify":  {},
 
 	"partition cancel": {effect: changes},
 	"partition move":   {effect: changes},
-	"partition moves":  {},
+	"partition moves":  {partial: mayBeStale},
 	"partition pin":    {effect: changes},
 	"partition unpin":  {effect: changes},
 
@@ -185,9 +193,9 @@ var rules = map[string]rule{
 	"topic trim":     {effect: destroys, confirm: "execute", partial: "succeed although the preview may lack consumer groups and queues"},
 	"topic undelete": {effect: destroys, confirm: "execute"},
 
-	"txn abort":    {effect: destroys},
-	"txn describe": {},
-	"txn list":     {},
+	"txn abort":    {effect: destroys, confirm: "yes"},
+	"txn describe": {partial: "succeed although some shards do not respond"},
+	"txn list":     {partial: "succeed although some shards do not respond"},
 
 	"user alter":    {effect: destroys},
 	"user create":   {effect: changes},
@@ -250,6 +258,13 @@ func (a *app) incomplete(format string, args ...any) {
 	}
 }
 
+// checkCurrent marks the result as incomplete if it comes from a node that cannot reach the metadata group.
+func (a *app) checkCurrent(admin *client.Admin) {
+	if admin.Outdated() {
+		a.incomplete("the node cannot reach the metadata group, so its view may be stale")
+	}
+}
+
 func (a *app) logOmissions() {
 	for _, text := range a.omissions {
 		a.logf("the result is incomplete: %s", text)
@@ -287,7 +302,7 @@ func (a *app) applyRules(ctx context.Context, c *connection, admin *client.Admin
 	}
 	r := a.rule
 	if (r.when == nil || r.when(a.command)) && (r.effect == destroys || r.effect == changes && c.target.implied) {
-		_ = a.nameCluster(ctx, c, admin)
+		a.nameCluster(ctx, c, admin)
 	}
 	return a.checkUnknownNames(ctx, admin)
 }

@@ -153,10 +153,10 @@ func (a *app) writeTxnList(format output.Format, list client.Transactions) error
 		j.Transactions, ids = append(j.Transactions, newTxnJSON(t)), append(ids, groupNameText(t.ID))
 		rows.Add(t.ID, t.State, txnAgeText(t), txnTimeoutText(t), len(t.Partitions), t.Coordinator, blocksText(t))
 	}
-	if err := output.Write(a.stdout, format, j, rows, ids); err != nil || len(list.UnavailableShards) == 0 {
-		return err
+	if len(list.UnavailableShards) > 0 {
+		a.incomplete("%s", unavailableShardsText(list.UnavailableShards))
 	}
-	return fmt.Errorf("the list may be incomplete, because %s", unavailableShardsText(list.UnavailableShards))
+	return output.Write(a.stdout, format, j, rows, ids)
 }
 
 func unavailableShardsText(shards []uint32) string {
@@ -212,7 +212,7 @@ group has offsets that await the outcome.`,
 				return err
 			}
 			if len(t.UnavailableShards) > 0 {
-				a.logf("the description may be incomplete, because %s", unavailableShardsText(t.UnavailableShards))
+				a.incomplete("%s", unavailableShardsText(t.UnavailableShards))
 			}
 			if c.format == output.Table {
 				return a.writeTxn(&t)
@@ -260,37 +260,11 @@ func txnEndText(e *client.TransactionEnd) string {
 	}[e.Cause]
 }
 
-func (a *app) txnAbort() *cobra.Command {
-	var c connection
-	return c.withFlags(&cobra.Command{
-		Use:   "abort ID",
-		Short: "Abort an open transaction and fence its producer",
-		Long: `Abort the open transaction of a transactional id. Committed reads skip its records, its
-offsets are discarded, and its producer is fenced and must be restarted. A transaction that
-its producer has already committed is never aborted.
-
-This cannot be undone, and the command does not ask for confirmation. Do not abort the
-transaction of a stopped Flink job that will be restored: its checkpoint may still commit
-the transaction, and the records would be lost.`,
-		Example: `  streamhouse txn abort billing-1`,
-		Args:    exactArgs("ID"),
-		RunE: c.destructiveRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
-			if err := admin.AbortTransaction(ctx, args[0]); err != nil {
-				return err
-			}
-			rows := a.newTable("ABORTED")
-			rows.Add(args[0])
-			return output.Write(a.stdout, c.format, map[string]string{"aborted": args[0]}, rows, []string{groupNameText(args[0])})
-		}),
-	})
-}
-
-// findBlockers returns the transaction that holds the last stable offset of each partition of a topic. A failure is
-// only logged, because the rest of the topic's description is still useful.
+// findBlockers returns the transaction that holds the last stable offset of each partition of a topic.
 func (a *app) findBlockers(ctx context.Context, admin *client.Admin, topic string) map[int32]*blockerJSON {
 	list, err := admin.ListTransactions(ctx, client.TransactionFilter{Topic: topic, Blocking: true})
 	if err != nil && !errors.Is(err, client.ErrFeatureLevelTooLow) {
-		a.logf("failed to get the open transactions: %v", clienterr.StripAddress(err))
+		a.incomplete("failed to get the open transactions: %v", clienterr.StripAddress(err))
 	}
 	blockers := make(map[int32]*blockerJSON)
 	for _, t := range list.Transactions {

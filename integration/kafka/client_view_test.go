@@ -339,7 +339,7 @@ func TestClientsAreListedWithoutAQuorum(t *testing.T) {
 	checkList() // The survivor has not noticed the outage yet.
 	harness.Eventually(t, syncTimeout, "the survivor notices the outage", survivor.CheckNotReady)
 	checkList()
-	out := cliAt(t, survivor, "client", "list")
+	out := cliAt(t, survivor, "client", "list", "--partial")
 	require.Contains(t, out, "user-of-"+survivor.ID)
 	require.Regexp(t, killed.ID+".*"+frozen.ID, out)
 }
