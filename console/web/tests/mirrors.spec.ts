@@ -100,7 +100,7 @@ test("pause a topic, find its gap from the overview, resume it, and promote anot
   dialog = await openDialog(page, "Promote old");
   await field(dialog, "Topics").fill("invoices");
   await dialog.getByLabel("Promote even if the copy is incomplete").check();
-  const sent = page.waitForRequest(/\/promote$/);
+  const sent = page.waitForRequest(/\/promote\?if_id=./);
   await button(dialog, "Show the dry run").click();
   expect((await sent).postDataJSON()).toMatchObject({ accept_incomplete: true });
   await expect(dialog).toContainText("This would promote 1 topic.");

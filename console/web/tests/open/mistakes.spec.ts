@@ -1,5 +1,5 @@
 // The console leads from a mistake to its cause and to its undo.
-import type { Page } from "@playwright/test";
+import type { Locator, Page } from "@playwright/test";
 import type { TopicConfigs, UndoPreview } from "../../src/api/schema";
 import { api, cli, createTopic } from "../cluster";
 import { audit, button, confirm, expect, field, link, openDialog, submit, test, title, visit } from "../page";
@@ -134,7 +134,7 @@ test("an ignored config shows the value that applies, also on a phone", async ({
   await page.route("**/api/v1/topics/legacy/configs", (route) => route.fulfill({ json }));
   await page.setViewportSize(phone);
   await visit(page, "topics/legacy/configs");
-  const value = (name: string) =>
+  const value = (name: string): Locator =>
     page
       .getByRole("row", { name: new RegExp(`^${name}`) })
       .getByRole("cell")
