@@ -2,7 +2,6 @@ package histogram
 
 import (
 	"math"
-	"math/bits"
 	"slices"
 	"sync"
 	"time"
@@ -21,12 +20,28 @@ const (
 	maxClassic = 18
 )
 
-// octaveBounds holds the bounds of the native buckets from 0.5 up to, but excluding, 1.
-var octaveBounds = func() (bounds [perOctave]float64) {
-	for i := range bounds {
-		bounds[i] = math.Exp2(float64(i)/perOctave - 1)
+// The indexes of buckets are computed from the bits of a positive float64, which sort like its value. Doubling the value
+// adds 1 to the exponent above the mantissa. That is several times faster than a division or a logarithm.
+const (
+	mantissaBits = 52
+	mantissaMask = 1<<mantissaBits - 1
+	exponentBias = 1023
+	// cellBits is the number of leading bits of a mantissa that select a cell.
+	cellBits = 4
+)
+
+// cells divides the mantissas into parts that contain at most one bound of a native bucket. Each has the number of bounds
+// below it, and the next bound.
+var cells = func() (cells [1 << cellBits]struct{ below, next uint64 }) {
+	bound := func(i uint64) uint64 { return math.Float64bits(math.Exp2(float64(i)/perOctave)) - math.Float64bits(1) }
+	for i := range cells {
+		c := &cells[i]
+		for c.next < uint64(i)<<(mantissaBits-cellBits) {
+			c.below++
+			c.next = bound(c.below)
+		}
 	}
-	return bounds
+	return cells
 }()
 
 // Histogram is one series of a Vec. It is safe for concurrent use.
@@ -61,46 +76,54 @@ var (
 )
 
 func (h *Histogram) classicIndex(v float64) int {
-	octave := bits.Len64(uint64(min(max(math.Ceil(v/h.start), 1), maxValue)) - 1)
-	return min((octave+h.shift-1)/h.shift, h.last)
+	if v <= h.start {
+		return 0
+	}
+	// A factor of 2 is one step of the exponent, and a factor of 4 is two.
+	return min(int((math.Float64bits(v)-math.Float64bits(h.start)-1)>>(mantissaBits+h.shift-1))+1, h.last)
 }
 
 func nativeIndex(v float64) int {
-	fraction, exponent := math.Frexp(min(v, maxValue))
-	i := 0
-	for i < perOctave && octaveBounds[i] < fraction {
+	bits := min(math.Float64bits(v), math.Float64bits(maxValue))
+	mantissa := bits & mantissaMask
+	c := &cells[mantissa>>(mantissaBits-cellBits)]
+	i := (int(bits>>mantissaBits)-exponentBias)*perOctave + int(c.below)
+	if mantissa > c.next {
 		i++
 	}
-	return (exponent-1)*perOctave + i
+	return i
 }
 
 // Observe implements prometheus.Observer.
 func (h *Histogram) Observe(v float64) {
-	classic := h.classicIndex(v)
+	classic, native := h.classicIndex(v), nativeIndex(v)
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	h.classic[classic]++
 	h.sum += v
 	h.squares += v * v
 	switch {
 	case h.classicOnly:
 	case v > zeroThreshold:
-		h.countNative(nativeIndex(v))
+		if uint(native-h.first) >= uint(len(h.native)) {
+			h.growNative(native)
+		}
+		h.native[native-h.first]++
 	default:
 		h.zeros++
 	}
+	h.mu.Unlock()
 }
 
-func (s *state) countNative(i int) {
+// growNative extends the native buckets to include index i.
+func (s *state) growNative(i int) {
 	switch {
 	case s.native == nil:
 		s.first, s.native = i, make([]uint64, 1, perOctave)
 	case i < s.first:
 		s.first, s.native = i, slices.Concat(make([]uint64, s.first-i), s.native)
-	case i >= s.first+len(s.native):
+	default:
 		s.native = append(s.native, make([]uint64, i+1-s.first-len(s.native))...)
 	}
-	s.native[i-s.first]++
 }
 
 // ObserveWithExemplar implements prometheus.ExemplarObserver.

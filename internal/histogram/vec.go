@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"math/bits"
 	"slices"
 	"sync"
 	"time"
@@ -24,8 +23,8 @@ type Opts struct {
 	Name, Help string
 	// Label is the only label of a Vec.
 	Label string
-	// There are Count finite classic buckets. Their upper bounds begin at Start and grow by Factor, which is a power of
-	// 2. The default is 2.
+	// There are Count finite classic buckets. Their upper bounds begin at Start and grow by Factor, which is 2 or 4.
+	// The default is 2.
 	Start         float64
 	Factor, Count int
 	// ClassicOnly saves the accompanying metrics of a histogram whose percentiles no panel shows.
@@ -44,8 +43,8 @@ var _ prometheus.Collector = (*Vec)(nil)
 // NewVec registers a Vec; reg may be nil. Like promauto, it panics if the metric is invalid.
 func NewVec(reg prometheus.Registerer, opts Opts) *Vec {
 	opts.Factor = cmp.Or(opts.Factor, 2)
-	if opts.Count > maxClassic || opts.Factor < 2 || bits.OnesCount(uint(opts.Factor)) != 1 {
-		panic(fmt.Sprintf("histogram %s has %d buckets and the factor %d; expected at most %d and a power of 2",
+	if opts.Count > maxClassic || opts.Factor != 2 && opts.Factor != 4 {
+		panic(fmt.Sprintf("histogram %s has %d buckets and the factor %d; expected at most %d and 2 or 4",
 			opts.Name, opts.Count, opts.Factor, maxClassic))
 	}
 	desc := func(suffix, help string) *prometheus.Desc {
@@ -79,7 +78,7 @@ func (v *Vec) With(value string) *Histogram {
 	h, ok := v.series.Load(value)
 	if !ok {
 		h, _ = v.series.LoadOrStore(value, &Histogram{
-			start: v.opts.Start, shift: bits.TrailingZeros(uint(v.opts.Factor)), last: v.opts.Count,
+			start: v.opts.Start, shift: v.opts.Factor / 2, last: v.opts.Count,
 			classicOnly: v.opts.ClassicOnly, created: time.Now(),
 		})
 	}
