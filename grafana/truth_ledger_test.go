@@ -2,6 +2,7 @@ package grafana_test
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -176,22 +177,36 @@ func (w *window) percentiles(kind string, labels harness.Labels, excess float64)
 	return out
 }
 
-// values combines the series of a metric by legend. The prefix streamhouse_ is optional, and _sum selects the sum of a
-// histogram or a summary.
-func (r *report) values(format, metric string, labels harness.Labels, combine func(a, b float64) float64) map[string]float64 {
-	out := make(map[string]float64)
+// sample is the value of a series.
+type sample struct {
+	labels harness.Labels
+	value  float64
+}
+
+// samples returns the series of a metric by their labels. The prefix streamhouse_ is optional, and _sum selects the sum of
+// a histogram or a summary.
+func (r *report) samples(metric string) map[string]sample {
+	out := make(map[string]sample)
 	metric = strings.TrimSuffix(metric, "_sum")
 	for node, m := range r.nodes {
 		for _, s := range cmp.Or(m["streamhouse_"+metric], m[metric]).GetMetric() {
-			have := harness.Labels{"node": node}
+			labels := harness.Labels{"node": node}
 			for _, l := range s.GetLabel() {
-				have[l.GetName()] = l.GetValue()
+				labels[l.GetName()] = l.GetValue()
 			}
-			if legend := legendOf(format, have); hasLabels(have, labels) {
-				value := s.GetCounter().GetValue() + s.GetGauge().GetValue() + s.GetHistogram().GetSampleSum() + s.GetSummary().GetSampleSum()
-				out[legend] = combine(out[legend], value)
-			}
+			value := s.GetCounter().GetValue() + s.GetGauge().GetValue() + s.GetHistogram().GetSampleSum() + s.GetSummary().GetSampleSum()
+			out[fmt.Sprint(labels)] = sample{labels, value}
 		}
+	}
+	return out
+}
+
+// values combines the series of a metric by legend.
+func (r *report) values(format, metric string, combine func(a, b float64) float64) map[string]float64 {
+	out := make(map[string]float64)
+	for _, s := range r.samples(metric) {
+		legend := legendOf(format, s.labels)
+		out[legend] = combine(out[legend], s.value)
 	}
 	return out
 }
@@ -207,8 +222,8 @@ func (w *window) highest(format, metric string) figures { return w.combined(form
 
 func (w *window) combined(format, metric string, combine func(a, b float64) float64) figures {
 	out := make(figures)
-	before := w.reports[len(w.reports)-2].values(format, metric, nil, combine)
-	for legend, v := range w.reports[len(w.reports)-1].values(format, metric, nil, combine) {
+	before := w.reports[len(w.reports)-2].values(format, metric, combine)
+	for legend, v := range w.reports[len(w.reports)-1].values(format, metric, combine) {
 		out[legend] = span{min(v, before[legend]), max(v, before[legend])}
 	}
 	return out
@@ -216,25 +231,33 @@ func (w *window) combined(format, metric string, combine func(a, b float64) floa
 
 // increases is like reported for the increase of a counter.
 func (w *window) increases(format, metric string, labels harness.Labels) figures {
-	before := func(t time.Time) map[string]float64 {
+	before := func(t time.Time) map[string]sample {
 		for _, r := range slices.Backward(w.reports) {
 			if !r.to.After(t) {
-				return r.values(format, metric, labels, add)
+				return r.samples(metric)
 			}
 		}
 		return nil
 	}
-	after := func(t time.Time) map[string]float64 {
+	after := func(t time.Time) map[string]sample {
 		i := slices.IndexFunc(w.reports[:len(w.reports)-1], func(r report) bool { return !r.from.Before(t) })
 		if i < 0 {
 			i = len(w.reports) - 1
 		}
-		return w.reports[i].values(format, metric, labels, add)
+		return w.reports[i].samples(metric)
 	}
 	outerStart, innerStart, innerEnd := before(w.outer.from), after(w.inner.from), before(w.inner.to)
 	out := make(figures)
-	for legend, outerEnd := range after(w.outer.to) {
-		out[legend] = span{max(innerEnd[legend]-innerStart[legend], 0), max(outerEnd-outerStart[legend], 0)}
+	for id, end := range after(w.outer.to) {
+		if !hasLabels(end.labels, labels) {
+			continue
+		}
+		increase := span{0, max(end.value-outerStart[id].value, 0)}
+		if start, ok := innerStart[id]; ok { // Prometheus misses the first increase of a new series.
+			increase.low = max(innerEnd[id].value-start.value, 0)
+		}
+		legend := legendOf(format, end.labels)
+		out[legend] = out[legend].plus(increase)
 	}
 	return out
 }

@@ -172,9 +172,6 @@ func (c *comparison) compare(ctx context.Context, ch *check) error {
 	if ch.prometheus == nil {
 		delete(want, mirroredLegend)
 	}
-	if strings.Contains(ch.panel.Targets[0].Expr, "histogram_quantile") {
-		c.load.t.Logf("%s shows %.4v for %.4v", ch, shown, want)
-	}
 	return compareFigures(want, shown)
 }
 
