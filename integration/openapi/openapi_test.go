@@ -112,7 +112,8 @@ type client struct {
 	url, token string
 }
 
-// call sends a request that must succeed, and decodes the response into result unless that is nil. A string gets the text.
+// call sends a request that must succeed, and decodes the response into result unless that is nil.
+// A string gets the text instead.
 func (c *client) call(method, path, body string, result any) {
 	c.t.Helper()
 	req, err := http.NewRequestWithContext(c.t.Context(), method, c.url+path, strings.NewReader(body))

@@ -155,7 +155,8 @@ func TestSearchEvents(t *testing.T) {
 		var done SearchDone
 		require.NoError(t, decodeJSON([]byte(next().data), &done))
 		require.Positive(t, done.ScannedBytes)
-		require.Equal(t, SearchDone{SearchProgress{ScannedRecords: 3, ScannedBytes: done.ScannedBytes, TotalRecords: 3, ExaminedRecords: 3, Matches: 1}, "end", ""}, done)
+		progress := SearchProgress{ScannedRecords: 3, ScannedBytes: done.ScannedBytes, TotalRecords: 3, ExaminedRecords: 3, Matches: 1}
+		require.Equal(t, SearchDone{SearchProgress: progress, Reason: "end"}, done)
 	}
 	next := f.recordEvents("/topics/t/search?text=hay&limit=1")
 	require.Equal(t, "records", next().name)

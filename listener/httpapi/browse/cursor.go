@@ -19,7 +19,7 @@ import (
 // Its text is base64 of a sequence of varints, followed by a checksum that detects a cursor that was cut off. The
 // varints start with the format, the direction, the incarnation and the partition. In the plain format, the offsets
 // follow. The extended format has the scalars and then the lists that String names, each list after its length. A list
-// holds the difference of each value from the one before it. Partitions of a topic tend to be alike, so these are short.
+// holds the difference of each value from the one before it. Partitions of a topic tend to be alike, so it is short.
 type cursor struct {
 	backward    bool
 	incarnation int64

@@ -26,6 +26,8 @@ type lane struct {
 	from, to  int64
 	// span is the number of offsets in the next window of a backward lane, or 0 before the first step.
 	span int64
+	// batchOffsets is the length of the batch that was read last. A smaller window costs as much to read.
+	batchOffsets int64
 	// expired counts the offsets that were deleted before a forward lane reached them.
 	expired int64
 	// gaps holds the lost offsets that reads have met, by the end of their segment. A read may go further than the lane
@@ -281,6 +283,7 @@ func (l *lane) decode(ctx context.Context, f fetch.TopicRead, s step, visit func
 		if batch, rest, err = record.ParseStored(rest); err != nil {
 			return got, l.undecodable(err)
 		}
+		l.batchOffsets = batch.NextOffset() - batch.BaseOffset()
 		for current, err = range batch.All() {
 			if err != nil {
 				return got, l.undecodable(err)

@@ -37,7 +37,7 @@ type Progress struct {
 	// Examined counts the records before the cursor to which the filter was applied, so it adds up over the requests of a
 	// search.
 	Examined int64
-	// Skipped counts the offsets before the cursor whose records were lost before a recovery, or deleted during the search.
+	// Skipped counts the offsets before the cursor whose records were lost before a recovery, or deleted meanwhile.
 	Skipped int64
 	// Bytes is the stored size of the batches that were read.
 	Bytes   int64
@@ -74,7 +74,7 @@ type Search struct {
 	ranked                     []*match
 	rankedBytes, unrankedBytes int      // guarded by mu
 	wanted                     int      // guarded by mu; the limit minus the matches that were taken
-	readBytes                  int      // guarded by mu
+	found                      int      // guarded by mu; includes the matches that were not kept
 	progress                   Progress // guarded by mu; without what snapshotLocked adds for the current group
 }
 
@@ -90,7 +90,7 @@ func (b *Browser) Search(ctx context.Context, req SearchRequest) (*Search, error
 	if scope.times, err = req.times(); err != nil {
 		return nil, err
 	}
-	s := &Search{req: req, scope: scope, due: make(chan struct{}, 1), wanted: req.Limit, readBytes: maxReadBytes}
+	s := &Search{req: req, scope: scope, due: make(chan struct{}, 1), wanted: req.Limit}
 	s.changed.L = &s.mu
 	if s.release, err = b.admitSearch(ctx); err != nil {
 		return nil, err
@@ -158,8 +158,8 @@ func (s *Search) Progress() Progress {
 	return s.snapshotLocked()
 }
 
-// Run scans until it reaches the limit or the end. It calls onEvent from the calling goroutine, with the next matches or
-// periodically without any. The scan pauses while onEvent blocks.
+// Run scans until it reaches the limit or the end. It calls onEvent from the calling goroutine, with the next matches
+// or periodically without any. The scan pauses once enough matches wait for onEvent.
 func (s *Search) Run(ctx context.Context, onEvent func([]Record, Progress) error) error {
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
@@ -174,7 +174,7 @@ func (s *Search) Run(ctx context.Context, onEvent func([]Record, Progress) error
 	}
 }
 
-// runGroup scans the current group, and passes on its matches. If the scan fails, it first passes on those that are due.
+// runGroup scans the current group, and passes on its matches. If the scan fails, the due ones still go first.
 func (s *Search) runGroup(ctx context.Context, ticks <-chan time.Time, onEvent func([]Record, Progress) error) error {
 	scanCtx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})

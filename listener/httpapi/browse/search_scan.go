@@ -25,6 +25,8 @@ const (
 	searchWindowBytes = 32 << 20
 	// maxWaitingBytes limits the content of the ranked matches of a search, and also that of the unranked ones.
 	maxWaitingBytes = 8 << 20
+	// minStepDivisor lets the steps of a lane grow with what it has read, so that it can catch up from far behind.
+	minStepDivisor = 8
 )
 
 // scan reads the current group of lanes until the first matches of the search are known.
@@ -68,8 +70,21 @@ func (s *Search) take(ctx context.Context, st *step) *track {
 	}
 	t := s.active[i]
 	t.busy = true
-	st.readBytes, st.maxRecords = s.readBytes, t.maxMatches
+	st.readBytes, st.maxRecords = maxReadBytes, t.maxMatches
+	if s.found > 0 && len(s.active) > 1 {
+		part := s.neededPartLocked()
+		st.readBytes = int(min(max(part*float64(s.progress.Bytes), float64(t.readBytes/minStepDivisor), minReadBytes), maxReadBytes))
+		span := int64(min(part*float64(s.progress.Scanned), maxSpan))
+		t.lane.span = min(t.lane.span, max(span, t.offsets/minStepDivisor, t.lane.batchOffsets, int64(t.maxMatches)))
+	}
 	return t
+}
+
+// neededPartLocked returns the size of the next step as a part of what the search has read so far. Whatever a lane
+// reads beyond the last match is wasted, and charged to the caller. A step therefore covers half of the lane's share of
+// the missing matches, if these are as common as the earlier ones.
+func (s *Search) neededPartLocked() float64 {
+	return float64(s.wanted-len(s.ranked)) / float64(s.found) / float64(2*len(s.active))
 }
 
 // put adds the result of a step.
@@ -77,13 +92,14 @@ func (s *Search) put(t *track, got stride) {
 	if _, compacted := s.scope.reader.Topic().CompactionConfig(); compacted {
 		got.hidden = 0 // a read does not tell the gaps of transactions from those of compaction
 	}
-	if got.full {
+	if got.matches == t.maxMatches {
 		t.maxMatches = min(2*t.maxMatches, MaxRecords)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.progress.Scanned += got.offsets - got.hidden
 	s.progress.Total += got.added - got.hidden
+	s.found += got.matches
 
 	i, _ := slices.BinarySearchFunc(s.active, t.frontier, compareFrontier)
 	s.active = slices.Delete(s.active, i, i+1)
@@ -93,15 +109,7 @@ func (s *Search) put(t *track, got stride) {
 		s.active = slices.Insert(s.active, i, t)
 	}
 	s.addRankedLocked(got.ranked)
-	beyond := s.isBeyondLimitLocked(t.frontier)
-	s.holdUnrankedLocked(t, beyond)
-
-	// If matches are common, a little of each lane is enough, and the caller's quota should pay for no more.
-	if len(s.group) > 1 && (got.full || beyond) {
-		s.readBytes = max(s.readBytes/4, minReadBytes)
-	} else {
-		s.readBytes = min(2*s.readBytes, maxReadBytes)
-	}
+	s.holdUnrankedLocked(t)
 	if s.dueLocked() > 0 {
 		select {
 		case s.due <- struct{}{}:
@@ -139,7 +147,8 @@ func (s *Search) addRankedLocked(matches []*match) {
 }
 
 // holdUnrankedLocked keeps the content of a track's unranked matches as far as it fits and can still be needed.
-func (s *Search) holdUnrankedLocked(t *track, beyondLimit bool) {
+func (s *Search) holdUnrankedLocked(t *track) {
+	beyondLimit := s.isBeyondLimitLocked(t.frontier)
 	s.unrankedBytes -= t.unrankedBytes
 	t.unrankedBytes = 0
 	for _, m := range t.unranked {

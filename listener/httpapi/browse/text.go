@@ -26,6 +26,8 @@ type textMatcher struct {
 	binary  []byte // the bytes that the text spells in hexadecimal, or nil
 	// lower is appendLower, which is faster, unless the text needs appendFolded.
 	lower func(dst, src []byte) []byte
+	// hasASCII means that a needle can occur in data that is all ASCII.
+	hasASCII bool
 
 	lowered, unescaped, squeezed []byte // reused for the field that is being searched
 }
@@ -45,7 +47,7 @@ func (m *textMatcher) addNeedle(text []byte) {
 		n.squeezed = appendSqueezed(nil, n.text)
 		n.words = bytes.FieldsFunc(n.squeezed, func(c rune) bool { return strings.ContainsRune(jsonPunctuation, c) })
 	}
-	m.needles = append(m.needles, n)
+	m.needles, m.hasASCII = append(m.needles, n), m.hasASCII || asciiPrefix(n.text) == len(n.text)
 }
 
 func newTextMatcher(text string) textMatcher {
@@ -70,11 +72,8 @@ func (m *textMatcher) hasText(b []byte) bool {
 		return true
 	}
 	for depth := 0; len(b) > 0; depth++ {
-		m.lowered = m.lower(m.lowered[:0], b)
-		for i := range m.needles {
-			if n := &m.needles[i]; bytes.Contains(m.lowered, n.text) || n.squeezed != nil && m.hasSqueezed(n) {
-				return true
-			}
+		if (m.hasASCII || asciiPrefix(b) < len(b)) && m.hasNeedle(b) {
+			return true
 		}
 		if depth == maxEscapeDepth || bytes.IndexByte(b, '\\') < 0 {
 			break
@@ -83,6 +82,16 @@ func (m *textMatcher) hasText(b []byte) bool {
 			break
 		}
 		b = m.unescaped
+	}
+	return false
+}
+
+func (m *textMatcher) hasNeedle(b []byte) bool {
+	m.lowered = m.lower(m.lowered[:0], b)
+	for i := range m.needles {
+		if n := &m.needles[i]; bytes.Contains(m.lowered, n.text) || n.squeezed != nil && m.hasSqueezed(n) {
+			return true
+		}
 	}
 	return false
 }

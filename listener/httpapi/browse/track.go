@@ -40,6 +40,8 @@ type track struct {
 	unranked []*match
 	// maxMatches is how many matches the next step may copy.
 	maxMatches int
+	// readBytes and offsets count what the steps have read.
+	readBytes, offsets int64
 
 	// These fields are guarded by Search.mu.
 	busy bool
@@ -88,8 +90,8 @@ type stride struct {
 	offsets, hidden int64
 	// added counts the offsets by which the lane was extended.
 	added int64
-	// full means that the step has copied as many matches as it may.
-	full bool
+	// matches also counts those that are not ranked yet.
+	matches int
 }
 
 // advance takes one step, and ranks the matches whose horizon it has seen.
@@ -100,6 +102,11 @@ func (t *track) advance(ctx context.Context, s step) (stride, error) {
 	if s.timeline != nil {
 		s.timeline.start(t.open)
 	}
+	onRead := s.onRead
+	s.onRead = func(ctx context.Context, bytes int) error {
+		t.readBytes += int64(bytes)
+		return onRead(ctx, bytes)
+	}
 	records, err := l.next(ctx, s)
 	if err != nil {
 		return stride{}, err
@@ -107,7 +114,8 @@ func (t *track) advance(ctx context.Context, s step) (stride, error) {
 	if l.backward { // A backward page has no end that it could miss, but a search has promised these records.
 		l.expired += max(min(l.from, before.to)-before.from, 0)
 	}
-	out := stride{offsets: before.remaining() - l.remaining(), full: len(records) == s.maxRecords}
+	out := stride{offsets: before.remaining() - l.remaining(), matches: len(records)}
+	t.offsets += out.offsets
 	out.hidden = out.offsets - (l.skipped() - skipped) - (l.examined - before.examined)
 	out.added = l.extend()
 	for _, r := range records {

@@ -151,7 +151,7 @@ function Pages(props: { topic: Topic; source: Source; selection: Selection; curs
                 {coverage(records)}, read at {clock(page.loadedMs ?? 0)}
               </span>
               <div class="actions">
-                <Export {...source} records={records} partial={more || cursor !== undefined} />
+                <Export {...source} records={records} partial={Boolean(more || cursor || skipped || missing)} />
                 {(more || cursor) && hasRange(selection) && (
                   <ExportAll label="Export the time range" topic={topic.name} selection={selection} />
                 )}
