@@ -80,18 +80,18 @@ test("a request that only names a topic counts for it", async ({ page }) => {
 });
 
 test("a rejected producer is marked until it succeeds, and the list has its error", async ({ page }) => {
-  await createTopic("parcels");
-  expect(await produceAs("packer", "parcels", { partition: 9, value: "x" })).toBe(404);
+  await createTopic("cartons");
+  expect(await produceAs("packer", "cartons", { partition: 9, value: "x" })).toBe(404);
   await visit(page, "clients?since=1h");
   const row = async (): Promise<unknown> =>
     (await cells(page, "Clients", "Client", "Findings", "New conns/s", "Last error")).find(
       ([name]) => name === "packer",
     );
-  const error = expect.stringMatching(/^PARTITION_NOT_FOUNDparcels, /);
+  const error = expect.stringMatching(/^PARTITION_NOT_FOUNDcartons, /);
   await expect.poll(row).toEqual(["packer", "rejected", "0", error]);
   await audit(page, "a rejected client");
   await link(page, "New conns/s").click();
-  expect(await produceAs("packer", "parcels", { value: "x" })).toBe(200);
+  expect(await produceAs("packer", "cartons", { value: "x" })).toBe(200);
   await expect.poll(row).toEqual(["packer", "", "0", error]);
 });
 
