@@ -75,8 +75,8 @@ func unusedPatterns(patterns, names []string) []string {
 	})
 }
 
-// noteTypos adds a notice for each plain name in the patterns of a spec that the source lacks, although it has a similar
-// topic. It skips the patterns of the previous spec, which may be nil.
+// noteTypos adds a notice for each plain name in the patterns of a spec that the source lacks, although it has a
+// similar topic. It skips the patterns of the previous spec, which may be nil.
 func noteTypos(n *source.Notices, spec, previous *metav1.MirrorSpec, listing *source.Metadata) {
 	known, accepted := slices.Sorted(maps.Keys(listing.Topics)), slices.Concat(previous.GetTopics(), previous.GetExcludeTopics())
 	for _, name := range unusedPatterns(slices.Concat(spec.GetTopics(), spec.GetExcludeTopics()), known) {

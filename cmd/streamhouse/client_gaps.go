@@ -32,8 +32,8 @@ func clientGaps(list client.ClientList, since time.Duration) (gaps []string) {
 	return gaps
 }
 
-// noteClientGaps marks a list as incomplete if it lacks clients. A restart only gets a note, because every node has started
-// at some time, and so does a --limit that the user has chosen.
+// noteClientGaps marks a list as incomplete if it lacks clients. A restart only gets a note, because every node has
+// started at some time, and so does a --limit that the user has chosen.
 func (a *app) noteClientGaps(list client.ClientList, since time.Duration) {
 	for _, gap := range clientGaps(client.ClientList{RestartedNodes: list.RestartedNodes}, since) {
 		a.logf("note: %s", gap)

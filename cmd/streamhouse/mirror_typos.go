@@ -8,8 +8,8 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
-// checkMirrorTypos fails if a spec names a topic that the source lacks, although it has a similar one. Only the nodes can
-// list the source's topics, so plan must return the notices of a dry run.
+// checkMirrorTypos fails if a spec names a topic that the source lacks, although it has a similar one. Only the nodes
+// can list the source's topics, so plan must return the notices of a dry run.
 func (a *app) checkMirrorTypos(spec *client.MirrorSpec, plan func() ([]client.MirrorNotice, error)) error {
 	isName := func(pattern string) bool { return fsm.ValidateName(pattern) == nil }
 	if a.isSet("new") || !slices.ContainsFunc(slices.Concat(spec.Topics, spec.ExcludeTopics), isName) {

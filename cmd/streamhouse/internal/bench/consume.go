@@ -61,12 +61,8 @@ type reader struct {
 	ends  map[int32]int64 // end offsets of the unfinished partitions
 }
 
-const (
-	// pollRecords limits the records per Poll.
-	pollRecords = 5000
-	// pollTimeout is how soon a reader notices that only transaction markers and aborted records were left.
-	pollTimeout = 20 * time.Millisecond
-)
+// pollRecords limits the records per Poll.
+const pollRecords = 5000
 
 // newConsumer returns a consumer positioned at the given offsets.
 func newConsumer(c *client.Client, load Load, offsets map[int32]int64) (*client.Consumer, error) {
@@ -106,40 +102,25 @@ func (r *reader) run(ctx context.Context, c *client.Client, starts map[int32]int
 	return errors.Join(err, consumer.Close(context.WithoutCancel(ctx)))
 }
 
-// await counts the next records. It returns without records if all partitions turn out to be at their ends.
+// await counts the next records. A wait that the end of the duration interrupts is an error only if it was long.
 func (r *reader) await(ctx context.Context, consumer *client.Consumer) error {
-	start := time.Now()
-	for len(r.ends) > 0 {
-		pollCtx, cancel := context.WithTimeout(ctx, pollTimeout)
-		records, err := consumer.Poll(pollCtx)
-		timedOut := errors.Is(err, context.DeadlineExceeded) && pollCtx.Err() != nil
-		cancel()
-		switch waited := time.Since(start); {
-		case err == nil:
-			r.meter.Observe(waited)
-			r.count(records)
-			r.dropFinished(consumer)
-			return nil
-		case !timedOut:
-			return err
-		case r.load.Timeout > 0 && waited >= r.load.Timeout, ctx.Err() != nil && waited > max(r.load.Duration/2, time.Second):
-			return fmt.Errorf("more records exist, but none arrived for %s; check streamhouse cluster status", waited.Round(time.Millisecond))
-		case ctx.Err() != nil:
-			return ctx.Err()
-		}
-		r.dropFinished(consumer)
+	start, pollCtx := time.Now(), ctx
+	if r.load.Timeout > 0 {
+		var cancel context.CancelFunc
+		pollCtx, cancel = context.WithTimeout(ctx, r.load.Timeout)
+		defer cancel()
 	}
-	return nil
-}
-
-// dropFinished forgets the partitions in which nothing is left to read. Their last offsets need not be records.
-func (r *reader) dropFinished(consumer *client.Consumer) {
-	maps.DeleteFunc(r.ends, func(partition int32, end int64) bool {
-		tp := client.TopicPartition{Topic: r.load.Topic, Partition: partition}
-		position, positionErr := consumer.Position(tp)
-		lag, lagErr := consumer.Lag(tp)
-		return positionErr == nil && position >= end || lagErr == nil && lag == 0
-	})
+	records, err := consumer.Poll(pollCtx)
+	waited := time.Since(start)
+	timedOut := errors.Is(err, context.DeadlineExceeded) && pollCtx.Err() != nil
+	switch {
+	case err == nil:
+		r.meter.Observe(waited)
+		r.count(records)
+	case timedOut && (ctx.Err() == nil || waited > max(r.load.Duration/2, time.Second)):
+		return fmt.Errorf("more records exist, but none arrived for %s; check streamhouse cluster status", waited.Round(time.Millisecond))
+	}
+	return err
 }
 
 func (r *reader) done() bool { return r.load.Records > 0 && r.total.Load() >= r.load.Records }
@@ -150,9 +131,16 @@ func (r *reader) count(records []client.Record) {
 	n, bytes := int64(0), int64(0)
 	for i := range records {
 		rec := &records[i]
-		if end, unfinished := r.ends[rec.Partition]; unfinished && rec.Offset < end {
+		end, unfinished := r.ends[rec.Partition]
+		if !unfinished {
+			continue
+		}
+		if rec.Offset < end { // compaction may have removed the record before the end
 			n++
 			bytes += int64(len(rec.Key) + len(rec.Value))
+		}
+		if rec.Offset+1 >= end {
+			delete(r.ends, rec.Partition)
 		}
 	}
 	r.total.Add(n)
