@@ -106,13 +106,6 @@ func (a *Queues) DescribeQueue(ctx context.Context, r *streamhousev1.DescribeQue
 	return res, nil
 }
 
-// HasHiddenTopics reports whether the figures of a queue omit topics, because the caller may not describe them.
-func (a *Queues) HasHiddenTopics(ctx context.Context, name string) bool {
-	view := a.meta.View()
-	g, ok := view.ShareGroup(name)
-	return ok && len(a.visibleTopics(ctx, view, g)) < len(view.ShareTopics(g))
-}
-
 // hiddenTopic stands for a dead-letter topic that the caller may not see. An empty name would claim that the queue drops
 // failed records. No topic can have this name.
 const hiddenTopic = "(hidden)"
@@ -128,6 +121,7 @@ func (a *Queues) newSummary(ctx context.Context, view *fsm.View, g *fsm.ShareGro
 		letters = automaticLetterTopic(view, g, topics)
 	}
 	s := &streamhousev1.QueueSummary{Name: g.Name, Counts: &streamhousev1.QueueCounts{}, DeadLetterTopic: letters, DeletedTopics: a.visibleDeletedTopics(ctx, g)}
+	s.HiddenTopics = len(topics) < len(view.ShareTopics(g))
 	for _, t := range topics {
 		s.Topics = append(s.Topics, t.Name)
 	}

@@ -61,6 +61,8 @@ type QueueSummary struct {
 	OldestDueAge time.Duration
 	// UnavailablePartitions counts the partitions whose leaders did not respond.
 	UnavailablePartitions int
+	// HiddenTopics is true if the queue has topics that the caller may not describe. All figures omit them.
+	HiddenTopics bool
 	// DeadLetterTopic is empty if the queue drops the records that fail permanently. Unless the queue names a topic, it is
 	// one of the automatic topics __dead.TOPIC, which exist from their first letters on.
 	DeadLetterTopic string
@@ -214,6 +216,7 @@ func queueSummaryFrom(s *streamhousev1.QueueSummary) QueueSummary {
 	out := QueueSummary{
 		Name: s.GetName(), Topics: s.GetTopics(), Counts: queueCountsFrom(s.GetCounts()), DeadLetterTopic: s.GetDeadLetterTopic(),
 		OldestDueAge: time.Duration(s.GetOldestDueAgeMs()) * time.Millisecond, UnavailablePartitions: int(s.GetUnavailablePartitions()),
+		HiddenTopics: s.GetHiddenTopics(),
 		Dropped: queueDropsFrom(s.GetDropped()), UnusableDueTimes: s.GetUnusableDueTimes(), DeletedTopics: s.GetDeletedTopics(),
 	}
 	if s != nil {

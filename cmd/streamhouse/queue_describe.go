@@ -44,6 +44,7 @@ type (
 		UnusableDueTimes      int64           `json:"unusable_due_times"`
 		DeletedTopics         []string        `json:"deleted_topics"`
 		DeadLetters           *int64          `json:"dead_letters"`
+		HiddenTopics          bool            `json:"hidden_topics,omitempty"`
 	}
 	queueJSON struct {
 		queueSummaryJSON
@@ -112,18 +113,30 @@ failed permanently and wait for a redrive, whether or not their dead letters are
 				list, names = append(list, newQueueSummaryJSON(q)), append(names, groupNameText(q.Name))
 				rows.Add(append([]any{q.Name, strings.Join(q.Topics, ",")}, queueSummaryCells(q)...)...)
 				a.logQueueProblems(q)
+				a.checkQueueCounts(c.format, q)
 			}
 			return output.Write(a.stdout, c.format, list, rows, names)
 		}),
 	})
 }
 
+// checkQueueCounts makes the result incomplete if it has counts that omit a part of the queue.
+func (a *app) checkQueueCounts(format output.Format, q client.QueueSummary) {
+	if format == output.Value {
+		return
+	}
+	name := groupNameText(q.Name)
+	if q.UnavailablePartitions > 0 {
+		a.incomplete("the counts of queue %s omit %s", name, output.Count(q.UnavailablePartitions, "unavailable partition"))
+	}
+	if q.HiddenTopics {
+		a.incomplete("the counts of queue %s omit topics that you may not describe", name)
+	}
+}
+
 // logQueueProblems reports what the columns of a list cannot show.
 func (a *app) logQueueProblems(q client.QueueSummary) {
 	name := groupNameText(q.Name)
-	if q.UnavailablePartitions > 0 {
-		a.logf("the counts of queue %s omit %s", name, output.Count(q.UnavailablePartitions, "unavailable partition"))
-	}
 	if q.UnusableDueTimes > 0 {
 		a.logf(`queue %s has read %s; see "streamhouse queue describe %[1]s"`, name, output.Count(q.UnusableDueTimes, "unusable due time"))
 	}
@@ -166,6 +179,10 @@ drops since the queue added each topic by their cause, together with all other p
 			if err != nil {
 				return err
 			}
+			a.checkQueueCounts(c.format, q.QueueSummary)
+			if q.MembersUnavailable && c.format != output.Value {
+				a.incomplete("the coordinator of the queue's members did not respond")
+			}
 			if c.format == output.Table {
 				return a.writeQueue(q)
 			}
@@ -174,7 +191,7 @@ drops since the queue added each topic by their cause, together with all other p
 	})
 }
 
-// queueSummaryCells omits the zeros of a queue with unavailable partitions, because those may hold records. Its dead
+// queueSummaryCells omits the zeros of a queue with unavailable or hidden partitions, which may hold records. Its dead
 // jobs include the stored letters.
 func queueSummaryCells(q client.QueueSummary) []any {
 	const deadCell = 4
@@ -184,7 +201,7 @@ func queueSummaryCells(q client.QueueSummary) []any {
 	cells := append(queueCountCells(q.Counts, q.OldestDueAge), q.Dropped.Total())
 	for i, zero := range append(queueCountCells(client.QueueCounts{}, 0), int64(0)) {
 		uncounted := i == deadCell && q.DeadLetterTopic != "" && q.DeadLetters == nil
-		if (q.UnavailablePartitions > 0 || uncounted) && cells[i] == zero {
+		if (q.UnavailablePartitions > 0 || q.HiddenTopics || uncounted) && cells[i] == zero {
 			cells[i] = output.Unknown
 		}
 	}
@@ -193,7 +210,7 @@ func queueSummaryCells(q client.QueueSummary) []any {
 
 func unsettledText(q client.QueueSummary) string {
 	switch text := output.Count(q.Counts.Lag(), "unsettled record"); {
-	case q.UnavailablePartitions == 0:
+	case q.UnavailablePartitions == 0 && !q.HiddenTopics:
 		return text
 	case q.Counts.Lag() == 0:
 		return "an unknown number of unsettled records"
@@ -207,7 +224,7 @@ func newQueueSummaryJSON(q client.QueueSummary) queueSummaryJSON {
 		Queue: q.Name, Topics: append([]string{}, q.Topics...), Lag: q.Counts.Lag(), Counts: queueCountsJSON(q.Counts),
 		OldestDueSeconds: q.OldestDueAge.Seconds(), UnavailablePartitions: q.UnavailablePartitions, DeadLetterTopic: q.DeadLetterTopic,
 		Dropped: newQueueDropsJSON(q.Dropped), UnusableDueTimes: q.UnusableDueTimes, DeletedTopics: append([]string{}, q.DeletedTopics...),
-		DeadLetters: q.DeadLetters,
+		DeadLetters: q.DeadLetters, HiddenTopics: q.HiddenTopics,
 	}
 }
 

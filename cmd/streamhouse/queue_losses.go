@@ -14,6 +14,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/spelling"
 )
 
+const hiddenLoss = "drops an unknown number of jobs in topics that you may not describe"
+
 // checkQueueLosses shows which jobs a change can lose, and returns an error unless the command line confirms that. A nil
 // change is the deletion of the queue.
 func (a *app) checkQueueLosses(ctx context.Context, admin *client.Admin, name string, change *client.QueueChange) error {
@@ -28,12 +30,17 @@ func (a *app) checkQueueLosses(ctx context.Context, admin *client.Admin, name st
 		return err
 	}
 	var losses []string
-	if err != nil {
+	switch {
+	case err != nil:
 		losses = []string{fmt.Sprintf("drops an unknown number of jobs (%v)", err)}
-	} else if change == nil {
+	case change != nil:
+		if losses, err = a.lossesOfChange(q, change); err != nil {
+			return err
+		}
+	case q.HiddenTopics:
+		losses = []string{hiddenLoss}
+	default:
 		losses = slices.Concat(jobLoss(q, q.Topics, "drops"), letterLoss(q, ""))
-	} else if losses, err = a.lossesOfChange(q, change); err != nil {
-		return err
 	}
 	if len(losses) == 0 {
 		return nil
@@ -54,6 +61,9 @@ func (a *app) lossesOfChange(q client.Queue, change *client.QueueChange) (losses
 		}
 		if meant := suggest(topic, spelling.Misspelled(topic, known)); meant != "" {
 			return nil, fmt.Errorf("queue %s has no topic %q, so nothing was changed\ndid you mean %s?", groupNameText(q.Name), topic, meant)
+		}
+		if q.HiddenTopics {
+			return []string{hiddenLoss}, nil
 		}
 		a.logf("note: topic %q is not a topic of queue %s", topic, groupNameText(q.Name))
 	}

@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // requireLoss requires a command line to describe a loss and to change nothing, until it has --execute.
@@ -47,4 +50,20 @@ func TestLosingLettersNeedsAConfirmation(t *testing.T) {
 func TestFinishedQueueNeedsNoConfirmation(t *testing.T) {
 	s := newQueueOfTwoTopics(t)
 	s.okLines("queue receive q -n 3 --accept", "queue alter q --remove-topic u --config share.backlog.retain.enable=false", "queue delete q")
+}
+
+func TestQueueWithHiddenTopicsIsNotEmpty(t *testing.T) {
+	s := newRegistryShell(t)
+	s.okLines("topic create t", "queue create q --topic t", "user create root --admin", "acl add --user ANONYMOUS --operation all --group q")
+	_, err := s.meta.Propose(t.Context(), fsm.NewCommand(&metav1.ChangeAccess{Mode: "enforce"}))
+	require.NoError(t, err)
+	for line, want := range map[string]string{
+		"queue list": "add --partial", "queue describe q -o json": "add --partial",
+		"queue delete q": "add --execute", "queue alter q --remove-topic t": "add --execute",
+	} {
+		r := s.run("", strings.Fields(line)...)
+		require.Equal(t, exitFailed, r.code, line)
+		require.Regexp(t, "topics that you may not describe.*"+want, r.stderr, line)
+	}
+	require.NotContains(t, s.ok("", "queue", "list", "--partial"), " 0 ")
 }

@@ -59,11 +59,11 @@ func (a *app) listDeletedTopics(ctx context.Context, admin *client.Admin, format
 		return err
 	}
 	if trash.Total > len(list) {
-		a.logf("only the newest %d of %d deleted topics are listed", len(list), trash.Total)
+		a.incomplete("only the newest %d of %d deleted topics are listed", len(list), trash.Total)
 	}
 	switch {
 	case trash.Outdated:
-		a.logf("the node cannot reach the metadata leader, so this list may be outdated")
+		a.incomplete("the node cannot reach the metadata leader, so this list may be outdated")
 	case trash.Window == 0:
 		a.logf("deletions are permanent, because --undelete-window is 0 or the cluster is below feature level 19")
 	case len(list) == 0:

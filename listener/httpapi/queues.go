@@ -157,7 +157,7 @@ func (s *Server) listQueues(ctx context.Context, in *listQueuesInput) (*QueueLis
 	res, err := s.admin.ListQueues(ctx, &streamhousev1.ListQueuesRequest{PageSize: int32(in.Limit), PageToken: in.Cursor, Filter: in.Search})
 	out := &QueueList{NextCursor: res.GetNextPageToken()}
 	for _, q := range res.GetQueues() {
-		out.Queues = append(out.Queues, s.queueSummaryOf(ctx, q))
+		out.Queues = append(out.Queues, queueSummaryOf(q))
 	}
 	return out, asCursorError(err)
 }
@@ -189,7 +189,7 @@ func (s *Server) getQueue(ctx context.Context, in *QueuePath) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &Queue{QueueSummary: s.queueSummaryOf(ctx, q.GetSummary()), MembersUnavailable: q.GetMembersUnavailable()}
+	out := &Queue{QueueSummary: queueSummaryOf(q.GetSummary()), MembersUnavailable: q.GetMembersUnavailable()}
 	for _, p := range q.GetPartitions() {
 		out.Partitions = append(out.Partitions, queuePartitionOf(p))
 	}
@@ -225,12 +225,12 @@ func (s *Server) queueActions(ctx context.Context, q *QueueSummary) (actions []s
 	return actions
 }
 
-func (s *Server) queueSummaryOf(ctx context.Context, q *streamhousev1.QueueSummary) QueueSummary {
+func queueSummaryOf(q *streamhousev1.QueueSummary) QueueSummary {
 	return QueueSummary{
 		Name: q.GetName(), Topics: q.GetTopics(), Counts: queueCountsOf(q.GetCounts()), OldestDueAgeMs: q.GetOldestDueAgeMs(),
 		UnavailablePartitions: q.GetUnavailablePartitions(), DeadLetterTopic: q.GetDeadLetterTopic(), DeadLetters: q.DeadLetters,
 		Dropped: queueDropsOf(q.GetDropped()), UnusableDueTimes: q.GetUnusableDueTimes(), DeletedTopics: append([]string(nil), q.GetDeletedTopics()...),
-		HiddenTopics: s.admin.HasHiddenTopics(ctx, q.GetName()),
+		HiddenTopics: q.GetHiddenTopics(),
 	}
 }
 

@@ -790,7 +790,9 @@ type QueueSummary struct {
 	DeletedTopics []string `protobuf:"bytes,9,rep,name=deleted_topics,json=deletedTopics,proto3" json:"deleted_topics,omitempty"`
 	// The jobs that have dead letters which no redrive has covered. It is absent if the number is unknown, if the queue has no
 	// dead-letter topic, or if the caller may not describe that topic.
-	DeadLetters   *int64 `protobuf:"varint,10,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
+	DeadLetters *int64 `protobuf:"varint,10,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
+	// The queue has topics that the caller may not describe. All figures omit them.
+	HiddenTopics  bool `protobuf:"varint,11,opt,name=hidden_topics,json=hiddenTopics,proto3" json:"hidden_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -893,6 +895,13 @@ func (x *QueueSummary) GetDeadLetters() int64 {
 		return *x.DeadLetters
 	}
 	return 0
+}
+
+func (x *QueueSummary) GetHiddenTopics() bool {
+	if x != nil {
+		return x.HiddenTopics
+	}
+	return false
 }
 
 // QueuePartition is the state of a queue in one partition.
@@ -2569,7 +2578,7 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"\adeleted\x18\x02 \x01(\x03R\adeleted\x12\x1c\n" +
 	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x03R\askipped\x12\x17\n" +
-	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\xc1\x03\n" +
+	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\xe6\x03\n" +
 	"\fQueueSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x123\n" +
@@ -2581,7 +2590,8 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"\x12unusable_due_times\x18\b \x01(\x03R\x10unusableDueTimes\x12%\n" +
 	"\x0edeleted_topics\x18\t \x03(\tR\rdeletedTopics\x12&\n" +
 	"\fdead_letters\x18\n" +
-	" \x01(\x03H\x00R\vdeadLetters\x88\x01\x01B\x0f\n" +
+	" \x01(\x03H\x00R\vdeadLetters\x88\x01\x01\x12#\n" +
+	"\rhidden_topics\x18\v \x01(\bR\fhiddenTopicsB\x0f\n" +
 	"\r_dead_letters\"\xfb\x03\n" +
 	"\x0eQueuePartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
