@@ -176,7 +176,6 @@ func (a *app) listShards(ctx context.Context, admin *client.Admin, format output
 	if err != nil {
 		return err
 	}
-	a.checkCurrent(admin)
 	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
 	defer cancel()
 	j := shardListJSON{Shards: []shardEntryJSON{}}

@@ -137,7 +137,6 @@ remembers the last error until it loses the shard, also if a later attempt succe
 			if err != nil {
 				return err
 			}
-			a.checkCurrent(admin)
 			return a.showStorage(c.format, s)
 		}),
 	})

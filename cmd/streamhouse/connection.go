@@ -126,7 +126,11 @@ func (c *connection) withClient(ctx context.Context, a *app, requestTimeout time
 	if err := a.applyRules(ctx, c, admin); err != nil {
 		return err
 	}
-	return a.withNameHints(ctx, admin, fn(cl))
+	if err := fn(cl); err != nil {
+		return a.withNameHints(ctx, admin, err)
+	}
+	a.checkCurrent(admin)
+	return nil
 }
 
 // withAdmin connects to the cluster and runs fn with a context that expires after --timeout.

@@ -34,6 +34,7 @@ func TestOperatorCommandsPrintWhatTheyHaveAndFail(t *testing.T) {
 			scaling, fromText(t, &streamhousev1.GetBalanceResponse{}, `nodes {node_id: "n2"}`), "n2", "the load of node n2 is unknown",
 		},
 		"partition moves": {scaling, fromText(t, &streamhousev1.ListMovesResponse{}, `outdated: true moves {id: 77}`), "77", stale},
+		"topic list":      {data, fromText(t, &streamhousev1.ListTopicsResponse{}, `outdated: true topics {name: "old"}`), "old", stale},
 		"mirror list":     {mirrors, fromText(t, &streamhousev1.ListMirrorsResponse{}, `outdated: true mirrors {name: "old"}`), "old", stale},
 		"mirror resume old": {
 			mirrors, fromText(t, &streamhousev1.ResumeMirrorResponse{},

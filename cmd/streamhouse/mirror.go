@@ -195,7 +195,6 @@ func (a *app) mirrorList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			a.checkCurrent(admin)
 			list, names := make([]mirrorJSON, 0), []string(nil)
 			rows := a.newTable("NAME", "SOURCE", "STATE", "TOPICS", "LAG", "LAG SECONDS", "RATE", "REMAINING", "PROBLEM")
 			for i := range mirrors {

@@ -82,7 +82,6 @@ object store yet.`,
 			if err != nil {
 				return err
 			}
-			a.checkCurrent(admin)
 			if openOnly {
 				moves = withoutClosedMoves(moves)
 			}

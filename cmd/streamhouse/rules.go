@@ -50,6 +50,14 @@ type rule struct {
 	unknown []*nameKind
 }
 
+// effectOf returns the effect of the command line that cmd has parsed.
+func (r rule) effectOf(cmd *cobra.Command) effect {
+	if r.when != nil && !r.when(cmd) {
+		return reads
+	}
+	return r.effect
+}
+
 func withArgument(cmd *cobra.Command) bool { return cmd.Flags().NArg() > 0 }
 
 func withAnyFlag(names ...string) func(*cobra.Command) bool {
@@ -189,7 +197,7 @@ var rules = map[string]rule{
 	"topic create":   {effect: changes},
 	"topic delete":   {effect: destroys, confirm: "yes"},
 	"topic describe": {partial: "succeed although the ends of the partitions are unknown"},
-	"topic list":     {partial: "with --deleted, succeed although the list may be outdated or lack topics"},
+	"topic list":     {partial: mayBeStale},
 	"topic trim":     {effect: destroys, confirm: "execute", partial: "succeed although the preview may lack consumer groups and queues"},
 	"topic undelete": {effect: destroys, confirm: "execute"},
 
@@ -258,9 +266,10 @@ func (a *app) incomplete(format string, args ...any) {
 	}
 }
 
-// checkCurrent marks the result as incomplete if it comes from a node that cannot reach the metadata group.
+// checkCurrent marks the result of a command that reads as incomplete, if it comes from a node that cannot reach the
+// metadata group. A command without --partial is one that reports that state itself.
 func (a *app) checkCurrent(admin *client.Admin) {
-	if admin.Outdated() {
+	if a.rule.effectOf(a.command) == reads && a.rule.partial != "" && admin.Outdated() {
 		a.incomplete("the node cannot reach the metadata group, so its view may be stale")
 	}
 }
@@ -300,8 +309,7 @@ func (a *app) applyRules(ctx context.Context, c *connection, admin *client.Admin
 	if a.command == nil { // A shell is completing a command line.
 		return nil
 	}
-	r := a.rule
-	if (r.when == nil || r.when(a.command)) && (r.effect == destroys || r.effect == changes && c.target.implied) {
+	if e := a.rule.effectOf(a.command); e == destroys || e == changes && c.target.implied {
 		a.nameCluster(ctx, c, admin)
 	}
 	return a.checkUnknownNames(ctx, admin)

@@ -62,8 +62,7 @@ func (a *app) listDeletedTopics(ctx context.Context, admin *client.Admin, format
 		a.incomplete("only the newest %d of %d deleted topics are listed", len(list), trash.Total)
 	}
 	switch {
-	case trash.Outdated:
-		a.incomplete("the node cannot reach the metadata leader, so this list may be outdated")
+	case trash.Outdated: // The rules report that.
 	case trash.Window == 0:
 		a.logf("deletions are permanent, because --undelete-window is 0 or the cluster is below feature level 19")
 	case len(list) == 0:
