@@ -22,7 +22,8 @@ type truth struct {
 	shardOf map[string]uint32 // by topic
 }
 
-// panels returns the figures by title. A title that several dashboards use for different panels starts with the dashboard.
+// panels returns the figures by title. A title that several dashboards use for different panels starts with the
+// dashboard.
 func (t *truth) panels() map[string]figures {
 	all := make(map[string]figures)
 	for _, part := range []func() map[string]figures{t.health, t.producers, t.consumers, t.objects, t.cache, t.raft, t.internals} {

@@ -183,8 +183,8 @@ type sample struct {
 	value  float64
 }
 
-// samples returns the series of a metric by their labels. The prefix streamhouse_ is optional, and _sum selects the sum of
-// a histogram or a summary.
+// samples returns the series of a metric by their labels. The prefix streamhouse_ is optional, and _sum selects the sum
+// of a histogram or a summary.
 func (r *report) samples(metric string) map[string]sample {
 	out := make(map[string]sample)
 	metric = strings.TrimSuffix(metric, "_sum")
@@ -213,8 +213,9 @@ func (r *report) values(format, metric string, combine func(a, b float64) float6
 
 func add(a, b float64) float64 { return a + b }
 
-// reported returns the sums of a gauge in the last two reports, between which the point lies. It is for the figures that
-// only the nodes know. It proves that a panel shows its metric correctly, and TestMetricsAreExact checks the metric.
+// reported returns the sums of a gauge in the last two reports, between which the point lies. It is for the figures
+// that only the nodes know. It proves that a panel shows its metric correctly, and TestMetricsAreExact checks the
+// metric.
 func (w *window) reported(format, metric string) figures { return w.combined(format, metric, add) }
 
 // highest is like reported for the highest value.

@@ -165,8 +165,8 @@ func (l *knownLoad) stored(during interval, topic string, records int, bytes spa
 	}
 }
 
-// upload makes the shard of the topic archive upload twice. The store first throttles the second upload, and then rejects
-// it, so the node starts it again.
+// upload makes the shard of the topic archive upload twice. The store first throttles the second upload, and then
+// rejects it, so the node starts it again.
 func (l *knownLoad) upload() {
 	leader, shard := l.leader("archive"), l.partition("archive").GetShard()
 	for _, statuses := range [][]int{{0}, {http.StatusServiceUnavailable, http.StatusForbidden, 0}} {
@@ -329,7 +329,9 @@ func (l *knownLoad) transact() {
 func (l *knownLoad) mirror() {
 	const records = 20
 	start := time.Now()
-	_, err := l.source.Nodes[0].ProduceBatch(l.t.Context(), &streamhousev1.ProduceBatchRequest{Topic: mirroredTopic, Records: recordsOf(records)})
+	_, err := l.source.Nodes[0].ProduceBatch(l.t.Context(), &streamhousev1.ProduceBatchRequest{
+		Topic: mirroredTopic, Records: recordsOf(records),
+	})
 	require.NoError(l.t, err)
 	l.waitForEnd(mirroredTopic, records*l.rounds)
 	labels := harness.Labels{"mirror": "old"}

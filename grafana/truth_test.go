@@ -69,7 +69,8 @@ func allChecks(native, classic *harness.Prometheus) (checks []check) {
 	return checks
 }
 
-// TestFiguresAreTrue compares every query of every dashboard, and every panel of the console, with what a known load did.
+// TestFiguresAreTrue compares every query of every dashboard, and every panel of the console, with what a known load
+// did.
 func TestFiguresAreTrue(t *testing.T) {
 	c := harness.NewCluster(t, harness.Options{Nodes: 4, Network: true, Flags: map[string]string{
 		// Only the load triggers uploads, and each shard has a node that must read them through its cache.
@@ -80,7 +81,9 @@ func TestFiguresAreTrue(t *testing.T) {
 	kafkaAddrs := c.ListenKafka()
 	c.Start()
 	c.WaitInSync(time.Minute)
-	native := harness.StartPrometheus(t, c, harness.PrometheusOptions{ScrapeInterval: time.Second, NativeHistograms: true, RuleFiles: ruleFiles(t)})
+	native := harness.StartPrometheus(t, c, harness.PrometheusOptions{
+		ScrapeInterval: time.Second, NativeHistograms: true, RuleFiles: ruleFiles(t),
+	})
 	classic := harness.StartPrometheus(t, c, harness.PrometheusOptions{ScrapeInterval: 2 * time.Second})
 	started := time.Now()
 	registerKeySchema(t, c)

@@ -18,8 +18,8 @@ import (
 // aggregates all Raft groups in the process.
 //
 // The library reports about twenty metrics for each log entry, and the CPU's caches are cold by the next one. The sink
-// therefore finds a metric with a switch, which compares the name with constants in the code. A table would cost several
-// cache misses for each metric.
+// therefore finds a metric with a switch, which compares the name with constants in the code. A table would cost
+// several cache misses for each metric.
 type raftSink struct {
 	commit, leaderStore, followerStore, appendEntries, requestVote, installSnapshot *histogram.Histogram
 	applyBatch, snapshotCapture, snapshot, compact, lastContact                     *histogram.Histogram

@@ -33,7 +33,8 @@ type fieldKey struct {
 func newTestNode() *testNode {
 	n := &testNode{values: make(map[fieldKey][]float64)}
 	n.Sampler = NewSampler(SamplerConfig{
-		Shards: func() []uint32 { return []uint32{0} }, Leads: func(shard uint32) bool { return shard == 0 }, LedPartitions: func() int { return 2 },
+		Shards: func() []uint32 { return []uint32{0} }, Leads: func(shard uint32) bool { return shard == 0 },
+		LedPartitions: func() int { return 2 },
 	})
 	n.cfg.Registry.MustRegister(n)
 	return n

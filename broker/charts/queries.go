@@ -88,12 +88,12 @@ func perMinute(q *query) *query {
 	return q
 }
 
-// ifAllShardsLed makes the values of a query unknown while the samples lack the leader of a shard. A sum or a maximum over
-// the other shards would look healthy.
+// ifAllShardsLed makes the values of a query unknown while the samples lack the leader of a shard. A sum or a maximum
+// over the other shards would look healthy.
 func ifAllShardsLed(q *query) *query { return withoutLeader(q, func(float32) bool { return false }) }
 
-// zeroIfAllShardsLed is like ifAllShardsLed, but keeps the values above 0. It is for an age, which is then a lower limit,
-// and for a latency, whose lack of observations does not mean that the cluster is idle.
+// zeroIfAllShardsLed is like ifAllShardsLed, but keeps the values above 0. It is for an age, which is then a lower
+// limit, and for a latency, whose lack of observations does not mean that the cluster is idle.
 func zeroIfAllShardsLed(q *query) *query {
 	return withoutLeader(q, func(v float32) bool { return v > 0 })
 }
@@ -203,8 +203,8 @@ func quantiles(f *Field) *query {
 	}}
 }
 
-// quantile returns the value of the bucket that holds a quantile, or 0 if there are no observations. Interpolating within
-// the bucket would put the p99 of a constant load at the upper bound, up to 41% too high.
+// quantile returns the value of the bucket that holds a quantile, or 0 if there are no observations. Interpolating
+// within the bucket would put the p99 of a constant load at the upper bound, up to 41% too high.
 func quantile(q float64, scale *histogram.Scale, buckets [][]float32, point int) float32 {
 	count := 0.0
 	for _, b := range buckets {

@@ -20,8 +20,8 @@ const (
 	maxClassic = 18
 )
 
-// The indexes of buckets are computed from the bits of a positive float64, which sort like its value. Doubling the value
-// adds 1 to the exponent above the mantissa. That is several times faster than a division or a logarithm.
+// The indexes of buckets are computed from the bits of a positive float64, which sort like its value. Doubling the
+// value adds 1 to the exponent above the mantissa. That is several times faster than a division or a logarithm.
 const (
 	mantissaBits = 52
 	mantissaMask = 1<<mantissaBits - 1
@@ -30,8 +30,8 @@ const (
 	cellBits = 4
 )
 
-// cells divides the mantissas into parts that contain at most one bound of a native bucket. Each has the number of bounds
-// below it, and the next bound.
+// cells divides the mantissas into parts that contain at most one bound of a native bucket. Each has the number of
+// bounds below it, and the next bound.
 var cells = func() (cells [1 << cellBits]struct{ below, next uint64 }) {
 	bound := func(i uint64) uint64 { return math.Float64bits(math.Exp2(float64(i)/perOctave)) - math.Float64bits(1) }
 	for i := range cells {
@@ -46,8 +46,8 @@ var cells = func() (cells [1 << cellBits]struct{ below, next uint64 }) {
 
 // Histogram is one series of a Vec. It is safe for concurrent use.
 //
-// The CPU's caches are often cold by the next observation, so the fields that it needs are stored inline. A histogram of
-// the Prometheus library follows pointers to several allocations, and keeps its native buckets in a sync.Map.
+// The CPU's caches are often cold by the next observation, so the fields that it needs are stored inline. A histogram
+// of the Prometheus library follows pointers to several allocations, and keeps its native buckets in a sync.Map.
 type Histogram struct {
 	start       float64
 	shift       int // the bounds of the classic buckets grow by 2^shift

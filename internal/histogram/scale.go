@@ -5,8 +5,8 @@ import "math"
 // merged is the number of native buckets in a bucket of a Scale.
 const merged = perOctave / 2
 
-// Scale is a fixed list of buckets whose bounds grow by the square root of 2. It is for readers that store every bucket,
-// such as the console's charts. The first bucket holds all lower values, and the last all higher ones.
+// Scale is a fixed list of buckets whose bounds grow by the square root of 2. It is for readers that store every
+// bucket, such as the console's charts. The first bucket holds all lower values, and the last all higher ones.
 type Scale struct {
 	// The finite bounds go from 2^low to 2^high.
 	low, high int
@@ -24,8 +24,8 @@ var (
 // Len returns the number of buckets.
 func (s *Scale) Len() int { return 2*(s.high-s.low) + 2 }
 
-// Value returns the value that stands for bucket i. It is the harmonic mean of the bounds, which is within 17.2% of every
-// value between them. The value of the last bucket is unknown, and is NaN.
+// Value returns the value that stands for bucket i. It is the harmonic mean of the bounds, which is within 17.2% of
+// every value between them. The value of the last bucket is unknown, and is NaN.
 func (s *Scale) Value(i int) float64 {
 	if i == s.Len()-1 {
 		return math.NaN()
