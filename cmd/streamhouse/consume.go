@@ -96,7 +96,7 @@ func (f *consumeFlags) job(a *app, cmd *cobra.Command, topic string) (*consume.J
 	j := &consume.Job{
 		Topic: topic, Group: f.group, Limit: f.limit, Follow: f.follow, Export: f.export, Timeout: f.timeout,
 		From: client.LogStart, Until: client.LogEnd, FromCommitted: f.group != "" && f.from == "",
-		Partial: a.isSet("partial"), Exhaustive: f.exhaustive,
+		Partial: a.isSet("partial"), Incomplete: a.incomplete, Exhaustive: f.exhaustive,
 	}
 	var err error
 	if f.from != "" {

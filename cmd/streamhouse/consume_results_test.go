@@ -61,7 +61,16 @@ func TestConsumeRejectsARangeThatItCannotRead(t *testing.T) {
 		require.Contains(t, r.stderr, "--until "+until+" is before --from "+from)
 	}
 	require.Contains(t, s.run("", "consume", "t", "--from", "2", "--until", "-2").stderr, "--from 2 is after --until -2, which is offset 1")
+	require.Contains(t, s.run("", "consume", "t", "--from", "-1", "--until", "1").stderr, "--from -1 is after --until 1")
 	require.Contains(t, s.run("", "consume", "t", "--group", "g", "--until", "1h").stderr, "omit --group")
+}
+
+func TestPartialStartsAfterADeletedOffset(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("a\nb\nc\n", "produce", "t")
+	s.cluster.Trim("t", 0, 2)
+	require.Equal(t, exitFailed, s.run("", "consume", "t", "--from", "1").code)
+	require.Equal(t, "c\n", s.ok("", "consume", "t", "--from", "1", "--partial"))
 }
 
 func TestFromDoesNotMakeAGroupSkipRecords(t *testing.T) {

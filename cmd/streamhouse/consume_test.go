@@ -100,7 +100,7 @@ func TestConsumeGroup(t *testing.T) {
 	r := s.run("", "consume", "t", "--group", "g")
 	require.Equal(t, exitFailed, r.code)
 	require.Equal(t, "d\n", r.stdout)
-	require.Contains(t, r.stderr, "the output is incomplete: it lacks 1 deleted record; pass --partial to accept that\n")
+	require.Contains(t, r.stderr, "the result is incomplete: it lacks 1 deleted record; add --partial to accept that\n")
 	require.EqualValues(t, 4, s.cluster.Offset("g", "t", 0))
 	require.Contains(t, r.stderr, "partition 0: records 2 to 2 were deleted; resuming at 3\n")
 }
@@ -131,8 +131,8 @@ func TestConsumeWithoutLeader(t *testing.T) {
 			return nil
 		}
 		for flags, want := range map[string]result{
-			"":           {exitFailed, "a\nb\n", "no leader has confirmed the end: no leader (NO_LEADER); pass --partial"},
-			"--partial":  {exitOK, "a\nb\n", "the output is incomplete"},
+			"":           {exitFailed, "a\nb\n", "no leader has confirmed the end: no leader (NO_LEADER); add --partial"},
+			"--partial":  {exitOK, "a\nb\n", "the result is incomplete"},
 			"--max 1":    {exitOK, "a\n", ""},
 			"--until 1":  {exitOK, "a\n", ""},
 			"--until 3":  {exitFailed, "a\nb\n", "--partial"},

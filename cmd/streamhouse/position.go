@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/consume"
 	"github.com/streamhouse/streamhouse/internal/units"
 )
 
@@ -17,14 +18,14 @@ func (a *app) parsePosition(flag, text string) (client.Position, error) {
 }
 
 // parseEnd is like parsePosition for the end of a range. A time of day usually means the most recent such time. At noon,
-// that would reverse the range from 09:00 to 17:00, so a range that starts today ends today.
+// that would reverse the range from 09:00 to 17:00, so the end is then today.
 func (a *app) parseEnd(flag, text string, start client.Position) (client.Position, error) {
 	now := time.Now()
 	at, err := client.ParsePosition(text, now)
 	if err != nil {
 		return at, usagef("%s %w", flag, err)
 	}
-	if from, ok := start.Time(); ok && from.Format(time.DateOnly) == now.Format(time.DateOnly) {
+	if consume.Reversed(start, at) {
 		if today, err := client.ParsePosition("today "+text, now); err == nil {
 			at = today
 		}

@@ -26,6 +26,7 @@ func TestTimesAreShownAsResolved(t *testing.T) {
 			{client.LogStart, "2h", hour(10), `^--to is 2000-01-10 10:00:00 \S+, 2h ago\n$`},
 			{hour(-3), "22:00", hour(-2), `2000-01-09 22:00`},
 			{hour(9), "17:00", hour(17), `^--to is 2000-01-10 17:00:00 \S+, 5h in the future\n$`},
+			{hour(-2), "13:00", hour(13), `2000-01-10 13:00`},
 			{hour(9), "end", client.LogEnd, `^$`},
 			{hour(9), hour(1).String(), hour(1), `^$`},
 		} {

@@ -77,16 +77,16 @@ requires --yes. The prompt names the clients that have recently written or read 
 
 // checkRestorable returns an error if the cluster could not undo a deletion, unless the command line confirms that. Only a
 // caller who may list the trash can know.
-func (a *app) checkRestorable(ctx context.Context, admin *client.Admin, what string) (err error) {
-	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
-		if a.confirmed() || l.isRestricted(ctx) || l.isMissing(ctx, argumentKind(a.command), a.args[0]) {
-			return
-		}
-		if trash, listErr := admin.ListDeletedTopics(ctx, a.args[0]); listErr == nil && trash.Window == 0 {
-			err = a.requireConfirmation(fmt.Errorf("the node has no undelete window, so %s could not be restored", what))
-		}
-	})
-	return err
+func (a *app) checkRestorable(ctx context.Context, admin *client.Admin, what string) error {
+	l := &nameLookup{admin: admin}
+	if a.confirmed() || l.isRestricted(ctx) {
+		return nil
+	}
+	trash, err := admin.ListDeletedTopics(ctx, a.args[0])
+	if err != nil || trash.Window > 0 || l.isMissing(ctx, argumentKind(a.command), a.args[0]) {
+		return err
+	}
+	return a.requireConfirmation(fmt.Errorf("the node has no undelete window, so %s could not be restored", what))
 }
 
 func (a *app) writeTopicDeletion(format output.Format, name string, d client.TopicDeletion) error {

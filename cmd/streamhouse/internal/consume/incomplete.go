@@ -2,8 +2,6 @@ package consume
 
 import (
 	"context"
-	"errors"
-	"strings"
 
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 )
@@ -58,22 +56,16 @@ func (r *session) endExport() {
 	}
 }
 
-// checkComplete returns an error if the output is incomplete and the job does not accept that.
-func (r *session) checkComplete(ctx context.Context) error {
+// reportOmissions tells the job why the output is incomplete, if it is.
+func (r *session) reportOmissions(ctx context.Context) {
 	r.countPassedExpired(ctx)
 	reasons := r.reasons()
-	if len(reasons) == 0 {
-		return nil
-	}
-	if len(r.short.unread) > 0 {
+	if len(reasons) > 0 && len(r.short.unread) > 0 {
 		reasons = append(reasons, r.explainUnread(ctx, r.short.unread).Error())
 	}
-	text := "the output is incomplete: " + strings.Join(reasons, "; ")
-	if r.job.Partial {
-		r.logf("%s", text)
-		return nil
+	for _, reason := range reasons {
+		r.job.Incomplete("%s", reason)
 	}
-	return errors.New(text + "; pass --partial to accept that")
 }
 
 // findExpired looks up the unread records that retention has deleted behind a queue's waiting job. A group passes them

@@ -33,8 +33,10 @@ type Job struct {
 	Follow bool
 	// Export makes the output an export; see lines.Sink.Export.
 	Export bool
-	// Partial makes an incomplete output a success.
+	// Partial lets reading start after From if that offset is deleted.
 	Partial bool
+	// Incomplete receives each reason why the output is incomplete, after every available record has been written.
+	Incomplete func(format string, args ...any)
 	// Exhaustive makes the scan for a range of time continue to the end of each partition.
 	Exhaustive bool
 	// Timeout limits how long to wait for a response from the cluster.
@@ -42,7 +44,6 @@ type Job struct {
 }
 
 // Run reads the records that the job selects and writes them to sink. It prints notices for the user with logf.
-// If the output is incomplete, it writes every record that it has, and then fails unless the job accepts that.
 func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf func(format string, args ...any)) error {
 	r := &session{
 		job: j, logf: logf, client: cl, admin: client.NewAdmin(cl), sink: sink,
@@ -87,7 +88,8 @@ func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf 
 		return err
 	}
 	r.noteEarlyStops()
-	return r.checkComplete(ctx)
+	r.reportOmissions(ctx)
+	return nil
 }
 
 // partitions returns the partitions to read.

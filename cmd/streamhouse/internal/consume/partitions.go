@@ -38,6 +38,9 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 		err = r.checkStart(parts[0])
 	}
 	if err == nil {
+		err = r.checkOrder(starts)
+	}
+	if err == nil {
 		_, err = r.checkGroupStart(setupCtx, starts)
 	}
 	if err != nil {
@@ -201,6 +204,23 @@ func (r *session) checkStart(p int32) error {
 	default:
 		return fmt.Errorf("--from %d is after --until %s, which is offset %d of partition %d", offset, r.job.Until, end, p)
 	}
+}
+
+// checkOrder returns an error if --from is after --until in some partition, and before it in none. Positions of different
+// kinds can only be compared once they are resolved.
+func (r *session) checkOrder(starts map[int32]int64) error {
+	reversed := false
+	for p, start := range starts {
+		end, ok := r.ends[p]
+		if !ok || end == unknownEnd || start < end || r.job.lastPosition() == client.LogEnd.With(r.job.Isolation) {
+			return nil
+		}
+		reversed = reversed || start > end
+	}
+	if reversed {
+		return fmt.Errorf("--from %s is after --until %s", r.job.From, r.job.Until)
+	}
+	return nil
 }
 
 // explainUnread returns an error that explains why the given partitions returned no records.

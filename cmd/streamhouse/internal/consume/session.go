@@ -179,11 +179,12 @@ func (r *session) handlePollError(err error) error {
 	if !ok {
 		return err
 	}
-	_, byOffset := r.job.From.Offset()
+	offset, byOffset := r.job.From.Offset()
+	at, _ := r.consumer.Position(p.TopicPartition) // skipDeleted reports an error.
 	switch {
 	case r.job.Group == "" && !r.job.Follow && p.TopicPartition != r.reading[0]:
 		return nil // the partition's turn is over, so the error is from a prefetch beyond its end
-	case errors.Is(err, client.ErrOffsetOutOfRange) && !byOffset:
+	case errors.Is(err, client.ErrOffsetOutOfRange) && (!byOffset || r.job.Partial || at > offset):
 		err = r.skipDeleted(p)
 	case r.job.Partition != nil || byOffset:
 		return p.Err
