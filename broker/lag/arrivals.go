@@ -4,20 +4,20 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
-// arrivals follows a partition in which a group has members, but no committed offset.
+// arrivals follows a partition of a group's topic in which it has no committed offset.
 //
 // Such a consumer may have started at the end, where it has nothing to commit, so the records that were already there
 // prove nothing. It has to read every later record, wherever it has started. Those records are therefore a lower limit
-// of its lag, and show whether it is stuck.
+// of its lag, and show whether it is stuck. They also count without members, so that a dead consumer is noticed.
 type arrivals struct {
-	// started is set once a refresh has seen members. from is the high watermark in that refresh.
+	// started is set by the first refresh. from is the high watermark in that refresh.
 	started bool
 	from    int64
 	// firstMs is when a refresh first saw a later record, or 0.
 	firstMs int64
 }
 
-// Arrived describes the records that have arrived in a partition while a group had members, but no committed offset.
+// Arrived describes the records that have arrived in a partition while a group had no committed offset in it.
 type Arrived struct {
 	Records int64
 	// Seconds is how long the coordinator has known of the first of them.
@@ -25,9 +25,9 @@ type Arrived struct {
 }
 
 // observe adds a refresh. end is -1 if the partition's leader did not respond.
-func (a *arrivals) observe(at place, members int, end, nowMs int64) {
+func (a *arrivals) observe(at place, end, nowMs int64) {
 	switch {
-	case !at.uncommitted || members == 0: // the next member may start at the end
+	case !at.uncommitted:
 		*a = arrivals{}
 	case end < 0:
 	case !a.started:

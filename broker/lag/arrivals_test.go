@@ -59,3 +59,16 @@ func TestConsumerThatIsStuckBeforeItsFirstCommitIsStalled(t *testing.T) {
 		require.Zero(t, f.count("first_commit_wait_seconds"))
 	})
 }
+
+func TestDeadConsumerIsStalledInAPartitionWithoutACommit(t *testing.T) {
+	run(t, func(f *fixture) {
+		topic, _ := f.Meta.View().Topic("t")
+		other := []group.Offset{{PartitionID: topic.PartitionIDs[0]}}
+		require.NoError(t, f.Shards[0].GroupCoordinator().CommitOffsets(f.t.Context(), "g", group.Committer{}, other))
+		f.wait(20)
+		f.write(ago(0))
+		f.wait(120)
+		require.Equal(t, lag.Stalled, f.report(f.t.Context()).Outlook)
+		require.Equal(t, 1, f.count("first_commit_wait_seconds"))
+	})
+}
