@@ -35,9 +35,6 @@ func (a *Queues) CreateQueue(ctx context.Context, r *streamhousev1.CreateQueueRe
 	if err := locate.CheckGroupName(name); err != nil {
 		return nil, err
 	}
-	if name == "/" { // http.ServeMux takes the segment %2F for a trailing slash.
-		return nil, reason.Invalid("name", "must not be a single slash, because no HTTP path could address the queue")
-	}
 	if len(r.GetTopics()) == 0 {
 		return nil, reason.Invalid("topics", "a queue needs at least one topic")
 	}

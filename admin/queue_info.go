@@ -81,7 +81,7 @@ func (a *Queues) DescribeQueue(ctx context.Context, r *streamhousev1.DescribeQue
 		return nil, err
 	}
 	summary, keys := a.newSummary(ctx, view, g)
-	res := &streamhousev1.DescribeQueueResponse{Summary: summary, Revision: g.Revision()}
+	res := &streamhousev1.DescribeQueueResponse{Summary: summary, Revision: view.QueueRevision(g)}
 	if a.auth.Allows(ctx, access.DescribeConfigs, access.Group(g.Name)) {
 		for _, e := range groupconfig.Describe(view.GroupConfig(g.Name)) {
 			if groupconfig.AffectsQueues(e.Name) {

@@ -92,11 +92,11 @@ func (a *Topics) planRestore(ctx context.Context, view *fsm.View, r *streamhouse
 	request := a.newTopicRequest(0, TopicOptions{})
 	if name := r.GetNewName(); name != "" && name != t.Name {
 		plan.command.Name = name
-		plan.command.SetConfig, err = request.checkNewTopic(NewTopic{Name: name, Partitions: 1, Config: r.GetSetConfig()})
-	} else {
-		plan.command.SetConfig, err = request.checkConfig("config", r.GetSetConfig(), plan.trashed.Config, nil)
+		if _, err := request.checkNewTopic(NewTopic{Name: name, Partitions: 1}); err != nil {
+			return nil, err
+		}
 	}
-	if err != nil {
+	if plan.command.SetConfig, err = request.checkConfig("config", r.GetSetConfig(), t.Config, nil); err != nil {
 		return nil, err
 	}
 	if successor, taken := view.Topic(plan.command.GetName()); taken && r.GetReplace() {

@@ -87,10 +87,9 @@ func CountFailure(ctx context.Context, f Failure) {
 		c, fault := callOf(ctx), f.Kind == Rejection && !f.Expected
 		// Many clients are denied when they log in or look up a topic, and so never get to write or read.
 		denied := f.Reason == reason.PermissionDenied.String() || f.Reason == reason.Unauthenticated.String()
-		unknownTopic := f.Reason == reason.TopicNotFound.String()
 		c.row.CountFailure(clients.Failure{
 			Reason: f.Reason, Field: f.field, Topic: f.Topic, Group: f.Group, Fault: fault,
-			Blocks: fault && (c.rules.OnDataPath() || denied || unknownTopic), Write: c.rules.Quota == access.ProduceBytes,
+			Blocks: fault && (c.rules.OnDataPath() || denied), Write: c.rules.Quota == access.ProduceBytes,
 			Unread: c.rules.OnDataPath() && f.Topic == "" && f.Group == "",
 		})
 	}

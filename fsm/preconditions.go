@@ -21,11 +21,11 @@ func (t *Topic) ID() string { return uuid.UUID(t.UUID).String() }
 // incarnation.
 func (n *Node) MembershipID() string { return strconv.Itoa(int(n.Number)) }
 
-// Revision differs after the queue has been recreated, reset or altered, and after it has gained or lost a topic. The
-// progress of its workers does not change it.
-func (g *ShareGroup) Revision() string {
+// QueueRevision differs after the queue has been recreated, reset or altered, and after it has gained or lost a topic.
+// The progress of its workers does not change it.
+func (v *View) QueueRevision(g *ShareGroup) string {
 	h := fnv.New64a()
-	_, _ = fmt.Fprintf(h, "%d", g.changeID) // A hash never fails.
+	_, _ = fmt.Fprintf(h, "%d %d", g.changeID, ConfigChecksum(v.GroupConfig(g.Name))) // A hash never fails.
 	for topic, generation := range g.topics.All() {
 		_, _ = fmt.Fprintf(h, " %x:%d", topic, generation)
 	}
@@ -41,7 +41,7 @@ func (v *View) identify(kind precondition.Kind, name string) (id string, ok bool
 		}
 	case precondition.Queue:
 		if g, ok := v.ShareGroup(name); ok {
-			return g.Revision(), true
+			return v.QueueRevision(g), true
 		}
 	case precondition.Mirror:
 		if m, ok := v.Mirror(name); ok {

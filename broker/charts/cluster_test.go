@@ -257,6 +257,7 @@ func TestFiguresAreUnknownWithoutTheirLeaders(t *testing.T) {
 		}
 		c.n1.set(openTransactions, sampling.Key{}, 0)
 		c.n1.set(partitionLag, sampling.Key{Topic: "orders", Group: "billing"}, 5)
+		c.n1.set(groupLag, sampling.Key{Topic: "orders", Group: "billing"}, 5)
 		c.n1.set(undeliveredMarkers, sampling.Key{}, 7)
 		c.n1.set(overdueTransactions, sampling.Key{}, 0)
 		expect := func(zero, lag float32) {
@@ -265,6 +266,7 @@ func TestFiguresAreUnknownWithoutTheirLeaders(t *testing.T) {
 			require.Equal(t, last{"p50": zero, "p95": zero, "p99": zero}, c.latest("overview", "producer-latency", Request{}))
 			require.Equal(t, last{"undelivered markers": 7, "overdue": zero}, c.latest("producer", "delayed-transactions", Request{}))
 			require.Equal(t, last{"records": lag}, c.latest("consumer", "max-lag", Request{}))
+			require.Equal(t, last{"orders / billing": lag}, c.latest("overview", "consumer-lag", Request{}))
 		}
 		expect(0, 5)
 		c.n3.cfg.Leads = func(uint32) bool { return false }

@@ -128,6 +128,11 @@ func (r *Row) useTopicLocked(name string, u use, bytes int) *topicEntry {
 // no capacity for the entry.
 func (r *Row) placeTopicLocked(topic Topic, u use) (int, bool) {
 	t, e, old := r.table, topicEntry{}, -1
+	// A tool that looks up all topics gets here for each of them, so it must not scan the row. It hides no writer or
+	// reader, so it is no overflow either.
+	if u == named && (len(r.topics) >= maxNamedTopicsPerRow || t.topics.used.Load() >= t.topics.limit/2) {
+		return 0, false
+	}
 	for i := 0; t.cfg.TopicName != nil && i < len(r.topics) && old < 0; i++ {
 		if r.topics[i].ID == topic.ID {
 			old = i
@@ -137,7 +142,7 @@ func (r *Row) placeTopicLocked(topic Topic, u use) (int, bool) {
 	case old >= 0: // the topic was restored
 		e = r.topics[old]
 		r.topics = slices.Delete(r.topics, old, old+1)
-	case u == named && (len(r.topics) >= maxNamedTopicsPerRow || t.topics.used.Load() >= t.topics.limit/2), !t.topics.take(1):
+	case !t.topics.take(1):
 		t.noteOverflow()
 		return 0, false
 	}
@@ -243,7 +248,7 @@ func (t *Table) evictMinorTopics(rows []*Row) {
 		rows[i].removeTopicsLocked(func(e topicEntry) bool {
 			name, stored := t.currentName(&e)
 			minor := stored && (name == "" || e.lastTransferMs() == 0)
-			if minor {
+			if minor && e.lastTransferMs() != 0 {
 				t.noteOverflow()
 			}
 			return minor

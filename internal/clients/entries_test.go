@@ -98,7 +98,7 @@ func TestNamedTopicsCountButYieldToWrites(t *testing.T) {
 			f.row("monitor").NameTopic(fmt.Sprint("t", i))
 		}
 		require.Len(t, f.only("monitor").GetTopics(), 50)
-		require.NotEmpty(t, list(&request{}, everything, f.Table).GetOverflowedNodes())
+		require.Empty(t, list(&request{}, everything, f.Table).GetOverflowedNodes(), "no writer or reader is missing")
 		for i := range 90 {
 			f.row("app").CountWrite(fmt.Sprint("t", i), 1, 1, 1)
 			advance(t, sampleInterval)

@@ -133,7 +133,6 @@ func TestInvalidQueueRequests(t *testing.T) {
 	for _, c := range []struct{ method, path, body, field string }{
 		{http.MethodGet, "?cursor=!", "", "cursor"},
 		{http.MethodPost, "", `{"name":"x","topics":[]}`, "topics"},
-		{http.MethodPost, "", `{"name":"/","topics":["t"]}`, "name"},
 		{http.MethodGet, "/q/unsettled?cursor=!", "", "cursor"},
 		{http.MethodGet, "/q/unsettled?state=lost", "", "state"},
 		{http.MethodPost, "/q/receive", `{"max_records":1001}`, "max_records"},
