@@ -49,6 +49,19 @@ func TestTextIsFoundAsItIsShown(t *testing.T) {
 	}
 }
 
+func FuzzMayContain(f *testing.F) {
+	const data = "081109 INFO dfs.DataNode$PacketResponder: \x00\xff@[`{ Zürich"
+	for from := range len(data) {
+		f.Add([]byte(data), uint(from), uint(from*7))
+		f.Add([]byte(data), uint(from), uint(len(data)-from))
+	}
+	require.False(f, mayContain([]byte(data), []byte("timeout")))
+	f.Fuzz(func(t *testing.T, b []byte, from, size uint) {
+		part := b[from%uint(len(b)+1):]
+		require.True(t, mayContain(b, appendLower(nil, part[:size%uint(len(part)+1)])))
+	})
+}
+
 // FuzzFoldedText changes the case of random letters, and finds the result by a part of the original.
 func FuzzFoldedText(f *testing.F) {
 	for seed := range uint64(20) {

@@ -87,3 +87,25 @@ func appendLower(dst, src []byte) []byte {
 	}
 	return dst
 }
+
+// mayContain reports false only if b does not contain text in any ASCII case. It compares the first, the middle and the
+// last byte of text at eight positions at a time, without the bit that distinguishes the cases.
+func mayContain(b, text []byte) bool {
+	const caseBits = 0x20 * ones
+	positions := len(b) - len(text) + 1
+	if positions < 8 || len(text) == 0 {
+		return positions > 0
+	}
+	middle, last := len(text)/2, len(text)-1
+	x, y, z := uint64(text[0])*ones, uint64(text[middle])*ones, uint64(text[last])*ones
+	xs, ys, zs := b[:positions], b[middle:][:positions], b[last:][:positions]
+	for next := 0; next < positions; next += 8 {
+		i := min(next, positions-8)
+		diff := (binary.LittleEndian.Uint64(xs[i:i+8]) ^ x) | (binary.LittleEndian.Uint64(ys[i:i+8]) ^ y) |
+			(binary.LittleEndian.Uint64(zs[i:i+8]) ^ z)
+		if diff &^= caseBits; (diff-ones)&^diff&highBits != 0 { // one of the bytes is 0
+			return true
+		}
+	}
+	return false
+}

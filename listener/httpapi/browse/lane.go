@@ -66,6 +66,10 @@ type step struct {
 	onRead func(ctx context.Context, bytes int) error
 	// timeline, unless it is nil, gets the stamp of each examined record.
 	timeline *timeline
+	// aligns lets a backward window grow to the start of its first batch, which the next window would read again.
+	aligns bool
+	// slack is how many offsets before its own a read may examine to that end.
+	slack int64
 }
 
 // remaining returns the number of offsets in the lane.
@@ -205,7 +209,10 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 		}
 		return true
 	}
-	for offset := start; offset < l.to; {
+	if s.aligns {
+		s.slack = min(l.to-start, start-l.from)
+	}
+	for offset := start; offset < l.to; s.slack = 0 {
 		if windowBytes > 2*s.windowBytes {
 			l.span, l.examined = (l.to-offset+1)/2, examined
 			if s.timeline != nil {
@@ -217,6 +224,7 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 		if err != nil {
 			return nil, err
 		}
+		start -= got.earlier
 		offset, windowBytes, l.from = got.next, windowBytes+got.recordBytes, max(l.from, got.logStart)
 	}
 	for i := range kept {
@@ -237,6 +245,7 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 type readResult struct {
 	next     int64 // where the next read starts
 	logStart int64
+	earlier  int64 // how much of the slack the read has used
 	// recordBytes is about the uncompressed size of the records that were read.
 	recordBytes int
 }
@@ -254,6 +263,9 @@ func (l *lane) read(ctx context.Context, offset int64, s step, visit func(*recor
 		return readResult{}, reason.New(reason.NoLeader, "no replica of topic %q, partition %d has offset %d", l.Topic, l.partition, offset)
 	}
 	l.noteGap(f)
+	if f.Offset != offset {
+		s.slack = 0
+	}
 	got, err := func() (readResult, error) {
 		defer release()
 		return l.decode(ctx, f, s, visit)
@@ -283,7 +295,10 @@ func (l *lane) decode(ctx context.Context, f fetch.TopicRead, s step, visit func
 		if batch, rest, err = record.ParseStored(rest); err != nil {
 			return got, l.undecodable(err)
 		}
-		l.batchOffsets = batch.NextOffset() - batch.BaseOffset()
+		if earlier := got.next - max(batch.BaseOffset(), f.LogStart); earlier > 0 && earlier <= s.slack {
+			got.next, got.earlier = got.next-earlier, earlier
+		}
+		l.batchOffsets, s.slack = batch.NextOffset()-batch.BaseOffset(), 0
 		for current, err = range batch.All() {
 			if err != nil {
 				return got, l.undecodable(err)

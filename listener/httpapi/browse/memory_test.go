@@ -103,6 +103,20 @@ func TestLargeBatchesAreCountedOrReadOneAtATime(t *testing.T) {
 	})
 }
 
+func TestBackwardWindowsStartWithABatch(t *testing.T) {
+	f := newFixture(t, 1, true)
+	for range 100 {
+		f.write(0, make([]string, 13)...)
+	}
+	var bytes []int64
+	for _, backward := range []bool{false, true} {
+		_, reports, err := f.search(t.Context(), SearchRequest{Position: Position{Backward: backward}, Filter: Filter{Text: "b"}, Limit: 10})
+		require.NoError(t, err)
+		bytes = append(bytes, reports[len(reports)-1].Bytes)
+	}
+	require.Equal(t, bytes[0], bytes[1])
+}
+
 func TestBackwardSearchIsChargedForEachBatchOnce(t *testing.T) {
 	f := newFixture(t, 1, true)
 	for range 100 {

@@ -39,7 +39,10 @@ func (s *Search) scan(ctx context.Context) error {
 	})()
 	for range min(len(s.group), searchConcurrency) {
 		eg.Go(func() error {
-			st := step{matcher: newMatcher(s.req.Filter), maxBytes: maxReadBytes, windowBytes: searchWindowBytes, reserves: true, onRead: s.onRead}
+			st := step{
+				matcher: newMatcher(s.req.Filter), maxBytes: maxReadBytes, windowBytes: searchWindowBytes, reserves: true, aligns: true,
+				onRead: s.onRead,
+			}
 			if len(s.group) > 1 {
 				st.timeline = &timeline{horizon: horizonOf(len(s.group)), backward: s.origin.backward}
 			}

@@ -28,6 +28,8 @@ type textMatcher struct {
 	lower func(dst, src []byte) []byte
 	// hasASCII means that a needle can occur in data that is all ASCII.
 	hasASCII bool
+	// isLiteral means that there is one needle, and that only its ASCII case can differ from the data.
+	isLiteral bool
 
 	lowered, unescaped, squeezed []byte // reused for the field that is being searched
 }
@@ -52,13 +54,15 @@ func (m *textMatcher) addNeedle(text []byte) {
 
 func newTextMatcher(text string) textMatcher {
 	m, plain := textMatcher{lower: appendLower}, appendUnescaped(nil, []byte(text))
-	if needsFolding(plain) {
+	folds := needsFolding(plain)
+	if folds {
 		m.lower = appendFolded
 	}
 	m.addNeedle([]byte(text))
 	if string(plain) != text { // the console shows control characters as escapes
 		m.addNeedle(plain)
 	}
+	m.isLiteral = !folds && len(m.needles) == 1 && m.needles[0].squeezed == nil
 	if hexBytes.MatchString(text) {
 		m.binary, _ = hex.DecodeString(strings.ReplaceAll(text, " ", ""))
 	}
@@ -87,6 +91,9 @@ func (m *textMatcher) hasText(b []byte) bool {
 }
 
 func (m *textMatcher) hasNeedle(b []byte) bool {
+	if m.isLiteral && !mayContain(b, m.needles[0].text) {
+		return false
+	}
 	m.lowered = m.lower(m.lowered[:0], b)
 	for i := range m.needles {
 		if n := &m.needles[i]; bytes.Contains(m.lowered, n.text) || n.squeezed != nil && m.hasSqueezed(n) {
