@@ -64,8 +64,10 @@ func TestDeadConsumerIsStalledInAPartitionWithoutACommit(t *testing.T) {
 	run(t, func(f *fixture) {
 		topic, _ := f.Meta.View().Topic("t")
 		other := []group.Offset{{PartitionID: topic.PartitionIDs[0]}}
-		require.NoError(t, f.Shards[0].GroupCoordinator().CommitOffsets(f.t.Context(), "g", group.Committer{}, other))
-		f.wait(20)
+		f.join()
+		member := group.Committer{MemberID: "m", Epoch: 1, Sequence: 1}
+		require.NoError(t, f.Shards[0].GroupCoordinator().CommitOffsets(f.t.Context(), "g", member, other))
+		f.wait(400) // The member's session expires.
 		f.write(ago(0))
 		f.wait(120)
 		require.Equal(t, lag.Stalled, f.report(f.t.Context()).Outlook)

@@ -54,7 +54,7 @@ func TestFinishedQueueNeedsNoConfirmation(t *testing.T) {
 
 func TestQueueWithHiddenTopicsIsNotEmpty(t *testing.T) {
 	s := newRegistryShell(t)
-	s.okLines("topic create t", "queue create q --topic t", "user create root --admin", "acl add --user ANONYMOUS --operation all --group q")
+	s.okLines("topic create t", "queue create q --topic t", "acl add --user ANONYMOUS --operation all --group q", "user create root --admin")
 	_, err := s.meta.Propose(t.Context(), fsm.NewCommand(&metav1.ChangeAccess{Mode: "enforce"}))
 	require.NoError(t, err)
 	for line, want := range map[string]string{

@@ -97,7 +97,7 @@ func TestRejectedChanges(t *testing.T) {
 	for want, mutate := range map[string]func(*metav1.ChangeAccess){
 		"last administrator":           func(c *metav1.ChangeAccess) { c.PutUsers[0].Disabled = new(true) },
 		"reserved for unauthenticated": func(c *metav1.ChangeAccess) { c.PutUsers[1].Name = Anonymous },
-		`"\x1b" does not`:              func(c *metav1.ChangeAccess) { c.PutUsers[1].Name = "\x1b" },
+		`"\x1b" must have`:             func(c *metav1.ChangeAccess) { c.PutUsers[1].Name = "\x1b" },
 		"iterations":                   func(c *metav1.ChangeAccess) { c.SetScram[0].Iterations = 1 << 20 },
 		"mechanism":                    func(c *metav1.ChangeAccess) { c.SetScram[0].Mechanism = ScramSHA512 },
 		"does not exist":               func(c *metav1.ChangeAccess) { c.AddTokens[0].User = "bob" },

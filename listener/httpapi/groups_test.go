@@ -241,7 +241,8 @@ func TestOffsetsAreReset(t *testing.T) {
 	call[noContent](f, http.MethodPut, path+"/offsets/t", `{"offsets":[{"partition":0,"offset":"1"}]}`)
 	from := new(Offset(1))
 	require.Equal(t, []Move{{0, from, 0}, {1, nil, 0}}, plan(`"to":"start"`).Moves)
-	require.Equal(t, []Move{{0, from, 3}, {1, nil, 2}}, plan(`"to":"offset","offset":"9007199254740993"`).Moves)
+	beyondTheEnd := `{"topic":"t","to":"offset","offset":"9007199254740993"}`
+	f.do(http.MethodPost, path+"/reset-plan", beyondTheEnd).requireError(http.StatusBadRequest, "OFFSET_OUT_OF_RANGE")
 	require.Equal(t, []Move{{0, from, 2}}, plan(`"to":"offset","offset":2,"partition":0`).Moves)
 	require.Equal(t, []Move{{1, nil, 0}}, plan(`"to":"timestamp","timestamp_ms":5,"partition":1`).Moves)
 	require.Equal(t, []Move{{1, nil, 2}}, plan(`"to":"timestamp","timestamp_ms":6,"partition":1`).Moves)
