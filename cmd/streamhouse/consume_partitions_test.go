@@ -17,9 +17,10 @@ import (
 func (s *shell) fill(partitions, records int) string {
 	s.t.Helper()
 	var input, values strings.Builder
+	count := strings.Count(s.ok("", "topic", "describe", "t", "-o", "json"), `"log_end_offset"`)
 	for p := range partitions {
 		for i := range records {
-			fmt.Fprintf(&input, `{"partition":%d,"key":"k","value":"%[1]d/%d"}`+"\n", p, i)
+			fmt.Fprintf(&input, `{"partition":%d,"key":"k","value":"%[1]d/%d","topic_partitions":%d}`+"\n", p, i, count)
 			fmt.Fprintf(&values, "%d/%d\n", p, i)
 		}
 	}

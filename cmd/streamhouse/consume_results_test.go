@@ -116,7 +116,7 @@ func TestMemberResumesWhereAnotherHasReadSinceItsStart(t *testing.T) {
 func TestOnlyTheLastLineOfAnExportEndsIt(t *testing.T) {
 	s := newShell(t)
 	s.ok("", "topic", "create", "t", "--partitions", "150")
-	require.JSONEq(t, `{"topic":"t","topic_partitions":150,"more":false}`, s.ok("", "consume", "t", "--export"))
+	require.JSONEq(t, `{"topic":"t","topic_partitions":150,"export_records":0,"more":false}`, s.ok("", "consume", "t", "--export"))
 	s.fill(70, 2) // The last of the consumers finds no record.
 	for args, lines := range map[string]int{"": 140, "--max 3": 3, "--follow --max 3": 3, "--partition 1": 2, "--group g": 140} {
 		want := append(slices.Repeat([]bool{true}, lines-1), false)

@@ -77,10 +77,11 @@ of any other JSON Lines file unchanged, keep the default, --input lines.
 
 To copy a topic, pass the output of "consume --export" to --import, which is like --input json,
 but requires a partition in every line, and rejects an empty input. Both fail if an export lacks
-its last line, unless you add --partial. Both write nothing if the topic has another number of
-partitions than the original, because producers would then send a key to another partition
-than its copied records. With --repartition, the keys select new partitions, as in the Go and
-Java clients. A client that is based on librdkafka needs partitioner=murmur2_random to agree.
+a line, unless you add --partial. Both reject keys from a topic with another number of
+partitions, because producers would then send a key to another partition than its copied
+records. --input json also rejects a key that no common client would put in its line's
+partition. With --repartition, the keys select new partitions, as in the Go and Java clients.
+A client that is based on librdkafka needs partitioner=murmur2_random to agree.
 
 With --input whole, the entire input is one record.
 

@@ -51,7 +51,7 @@ func (j *produceJob) copiedRecord(line []byte, in *lines.Reader) (r *client.Reco
 	case err != nil && !errors.Is(err, lines.ErrNoRecord):
 		return nil, err
 	}
-	if err := j.sequence.Add(j.origin, in.Number); err != nil {
+	if err := j.sequence.Add(j.origin, r != nil, in.Number); err != nil {
 		return nil, err
 	}
 	if r == nil {

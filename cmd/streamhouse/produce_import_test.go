@@ -65,19 +65,13 @@ func TestImportKeepsEveryRecordInItsPartition(t *testing.T) {
 	s := newShell(t)
 	fillSource(s)
 	plain, export := s.ok("", "consume", "src", "-o", "json"), s.ok("", "consume", "src", "--export")
-	older, oldest := withoutFields(export, "more"), withoutFields(export, "more", "topic_partitions")
+	older := withoutFields(export, "more", "export_records")
 	require.Equal(t, older, plain)
-	edited := "\ufeff\r\n" + strings.TrimSuffix(strings.ReplaceAll(oldest, "\n", "\r\n"), "\r\n")
+	edited := "\ufeff\r\n" + strings.TrimSuffix(strings.ReplaceAll(older, "\n", "\r\n"), "\r\n")
 	for name, text := range map[string]string{"export": export, "older": older, "edited": edited} {
-		spoolDir := t.TempDir()
-		t.Setenv("TMPDIR", spoolDir)
 		s.ok(text, "produce", name+"-pipe", "--import", "--create", "4")
-		left, err := os.ReadDir(spoolDir)
-		require.NoError(t, err)
-		require.Empty(t, left)
 		s.ok("", "produce", name+"-file", "--import", "--create", "4", "--file", writeTemp(t, text))
-		s.ok(text, "produce", name+"-json", "--input", "json", "--create", "4")
-		for _, topic := range []string{name + "-pipe", name + "-file", name + "-json"} {
+		for _, topic := range []string{name + "-pipe", name + "-file"} {
 			require.Equal(t, strings.ReplaceAll(export, `"src"`, `"`+topic+`"`), s.ok("", "consume", topic, "--export"))
 		}
 	}
@@ -132,6 +126,77 @@ func TestRepartitionPutsEachKeyWhereProducersPutIt(t *testing.T) {
 	}
 }
 
+// fillKeyed writes the keys k0, k1 and so on to a new topic with three partitions, and returns its lines of JSON.
+func (s *shell) fillKeyed(topic string, keys int) string {
+	s.t.Helper()
+	var keyed strings.Builder
+	for i := range keys {
+		fmt.Fprintf(&keyed, "k%d:v\n", i)
+	}
+	s.ok(keyed.String(), "produce", topic, "--key-separator", ":", "--create", "3")
+	return s.ok("", "consume", topic, "-o", "json")
+}
+
+func TestJSONInputDoesNotSplitKeys(t *testing.T) {
+	s := newShell(t)
+	text := s.fillKeyed("src", 30)
+	rekeyed, uncounted := strings.ReplaceAll(text, `"key":"k`, `"key":"new`), withoutFields(text, "topic_partitions")
+	s.requireNothingWritten(rekeyed, "new --input json --create 3", `line \d+ has a key in partition .* --repartition .* --import`)
+	s.requireNothingWritten(uncounted, "new --input json --create 6", `line \d+ .* --repartition`)
+	s.requireNothingWritten(uncounted, "new --input json --create 2", `line \d+ .* --repartition`)
+	few := withoutFields(s.fillKeyed("few", 5), "topic_partitions")
+	s.requireNothingWritten(few, "new --input json --create 6", `line \d+ has a key in partition .* --repartition`)
+	s.requireNothingWritten(few, "new --import --create 6", `the keys .* --repartition.* "topic_partitions":6`)
+	require.NotContains(t, s.ok("", "topic", "list"), "new")
+
+	s.ok(few, "produce", "few", "--import")
+	s.ok(rekeyed, "produce", "rekeyed", "--input", "json", "--create", "3", "--repartition")
+	for topic, input := range map[string]string{"counted": text, "uncounted": uncounted} {
+		s.ok(input, "produce", topic, "--input", "json", "--create", "3")
+		require.Equal(t, strings.ReplaceAll(text, `"src"`, `"`+topic+`"`), s.ok("", "consume", topic, "-o", "json"))
+	}
+}
+
+func TestJSONInputAcceptsAnotherCountIfNoKeyCanBeSplit(t *testing.T) {
+	s := newShell(t)
+	text := s.fillKeyed("src", 30)
+	keyless := regexp.MustCompile(`"key":"\w+"`).ReplaceAllString(text, `"key":null`)
+	for count, input := range map[string]string{"1": text, "2": keyless, "6": keyless} {
+		s.ok(input, "produce", "t"+count, "--input", "json", "--create", count)
+		s.ok(withoutFields(input, "topic_partitions"), "produce", "t"+count, "--input", "json")
+		require.Equal(t, strings.Repeat("v\n", 60), s.ok("", "consume", "t"+count))
+	}
+}
+
+func TestJSONInputWritesALivePipe(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "t", "--partitions", "2")
+	in, pipe := io.Pipe()
+	done := make(chan int, 1)
+	go func() {
+		done <- run(t.Context(), []string{"produce", "t", "--input", "json"}, in, io.Discard, io.Discard)
+	}()
+	for want := 1; want <= 2; want++ {
+		_, err := io.WriteString(pipe, `{"value":"v","partition":1}`+"\n")
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return len(s.cluster.Values("t", 1)) == want }, time.Minute, 5*time.Millisecond)
+	}
+	require.NoError(t, pipe.Close())
+	require.Equal(t, exitOK, <-done)
+}
+
+func TestSurveyOfPlainLinesBuildsFewRecords(t *testing.T) {
+	short := strings.Repeat("line\n", 100_000)
+	text := short + "longest\n" + short
+	var s survey
+	allocations := testing.AllocsPerRun(1, func() {
+		j := (&produceJob{input: inputLines}).trial()
+		require.NoError(t, s.scan(j, j.newReader(strings.NewReader(text))))
+	})
+	require.Less(t, allocations, 10_000.0)
+	require.Equal(t, survey{largestBytes: 7, largestLine: 100_001, keylessLine: 1}, s)
+}
+
 func TestImportOfRecordsWithoutKeysCanLeavePartitionsEmpty(t *testing.T) {
 	s := newShell(t, "t")
 	s.ok("a\nb\n", "produce", "t")
@@ -145,7 +210,9 @@ func TestImportNeedsTheEndOfAnExport(t *testing.T) {
 	export, empty := s.ok("", "consume", "t", "--export"), s.ok("", "consume", "empty", "--export")
 	all := slices.Collect(strings.Lines(export))
 	cut := all[0] + all[1]
-	for _, text := range []string{cut, cut + all[2][:20], cut + export, export + cut, cut + empty, all[1] + all[0] + all[2]} {
+	for _, text := range []string{
+		cut, cut + all[2][:20], cut + export, export + cut, cut + empty, all[1] + all[0] + all[2], all[1] + all[2], all[0] + all[2],
+	} {
 		for _, mode := range []string{"--import", "--input=json"} {
 			r := s.run("", "produce", "new", "--create", "1", mode, "--file", writeTemp(t, text))
 			require.Equal(t, exitFailed, r.code, text)
@@ -176,7 +243,12 @@ func TestImportOfTheConsolesRecordsRestoresTheirOrder(t *testing.T) {
 	for _, offset := range []int{10, 9, 2} {
 		fmt.Fprintf(&text, `{"partition":1,"offset":"%d","timestamp_ms":5,"key":"k","value":"%[1]d","headers":[],"size_bytes":2}`+"\n", offset)
 	}
+	spoolDir := t.TempDir()
+	t.Setenv("TMPDIR", spoolDir)
 	s.ok(text.String(), "produce", "pipe", "--input", "json", "--create", "2")
+	left, err := os.ReadDir(spoolDir)
+	require.NoError(t, err)
+	require.Empty(t, left)
 	s.ok("", "produce", "file", "--import", "--create", "2", "--file", writeTemp(t, text.String()))
 	for _, topic := range []string{"pipe", "file"} {
 		require.Equal(t, []string{"2", "9", "10"}, s.cluster.Values(topic, 1))

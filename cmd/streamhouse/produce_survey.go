@@ -5,7 +5,8 @@ package main
 //   - A file is read twice.
 //   - Of a pipe with JSON, the first record is checked, which states the partition count.
 //   - If that record does not decide whether the input fits the topic, an import saves the pipe in a temporary file.
-//     --input json does so only for the console's records, because another pipe may never end.
+//     --input json does so only for the console's records, because another pipe may never end. Of other records that
+//     keep their partitions, it checks a preview.
 
 import (
 	"context"
@@ -13,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
@@ -21,6 +23,12 @@ import (
 
 // maxTimestampYear is the last year that the client accepts in a timestamp.
 const maxTimestampYear = 9999
+
+// The limits of the preview of a pipe. A live pipe is delayed once by the timeout.
+const (
+	previewBytes   = 16 << 20
+	previewTimeout = 2 * time.Second
+)
 
 // survey is what the command has learned about its input before the first write.
 type survey struct {
@@ -126,6 +134,11 @@ func (s *survey) read(j *produceJob, in input) error {
 		return err
 	}
 	s.reader.Unread(trial.line)
+	if !j.placement.Exact && !trial.origin.FromAPI && j.placement.Keeps(trial.origin) {
+		if err := s.scan(j.trial(), s.reader.Preview(previewBytes, previewTimeout)); !errors.Is(err, lines.ErrEndOfPreview) {
+			return err
+		}
+	}
 	undecided := j.placement.Exact && !j.placement.Ignore && trial.origin.Partitions != int64(j.placement.Partitions)
 	if !undecided && !trial.origin.FromAPI {
 		return nil
@@ -164,10 +177,8 @@ func (s *survey) readFile(j *produceJob, f *os.File, skipped int64) error {
 		return err
 	}
 	scan, trial := j.newReader(f), j.trial()
-	for scan.Number = skipped; err == nil; {
-		err = s.next(trial, scan)
-	}
-	if !errors.Is(err, io.EOF) {
+	scan.Number = skipped
+	if err := s.scan(trial, scan); err != nil {
 		return err
 	}
 	if err := trial.checkNotEmpty(); err != nil {
@@ -183,6 +194,23 @@ func (s *survey) readFile(j *produceJob, f *os.File, skipped int64) error {
 		_, origin, _ := j.encoders.ParseRecord(line, 0) // The line has been checked.
 		return origin.Offset
 	})
+}
+
+// scan adds all remaining records to the survey.
+func (s *survey) scan(trial *produceJob, in *lines.Reader) error {
+	// Lines that are stored as they are differ only in their length, so only the longest so far can reveal anything new.
+	plain := trial.input == inputLines && trial.keying.Separator == "" && !trial.encoders.Any()
+	for longest := 0; ; {
+		if err := s.next(trial, in); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if plain {
+			longest = max(longest, len(trial.line))
+			in.SkipShort(longest)
+		}
+	}
 }
 
 // next adds the next record to the survey. It returns io.EOF at the end of the input.

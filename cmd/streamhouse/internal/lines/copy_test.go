@@ -18,6 +18,7 @@ func randomExport(rng *rand.Rand) []Origin {
 	for i := range export {
 		p, last := rng.Int64N(3), i == len(export)-1
 		export[i] = Origin{Topic: "t", Partition: p, HasPartition: true, Offset: next[p], HasOffset: true, Partitions: 3, More: !last, Last: last}
+		export[i].Records, export[i].HasRecords = int64(i+1), i == 0 || last
 		next[p] += 1 + rng.Int64N(2)
 	}
 	return export
@@ -26,7 +27,7 @@ func randomExport(rng *rand.Rand) []Origin {
 func checkSequence(partial bool, parts ...[]Origin) error {
 	s := Sequence{Partial: partial}
 	for i, o := range slices.Concat(parts...) {
-		if err := s.Add(o, int64(i+1)); err != nil {
+		if err := s.Add(o, true, int64(i+1)); err != nil {
 			return err
 		}
 	}
@@ -41,7 +42,8 @@ func TestSequenceAcceptsOnlyCompleteExports(t *testing.T) {
 		require.NoError(t, checkSequence(false, a, a, unmarked, unmarked, b))
 		cut, reversed := a[:1+rng.IntN(len(a)-1)], slices.Clone(a)
 		slices.Reverse(reversed)
-		for _, parts := range [][][]Origin{{cut}, {b, cut}, {cut, a}, {cut, unmarked, b}, {reversed}} {
+		tail := a[len(cut):]
+		for _, parts := range [][][]Origin{{cut}, {b, cut}, {cut, a}, {cut, unmarked, b}, {reversed}, {tail}, {b, tail}, {cut[1:], tail}} {
 			require.ErrorIs(t, checkSequence(false, parts...), ErrIncomplete)
 			require.NoError(t, checkSequence(true, parts...))
 		}
@@ -57,7 +59,7 @@ func TestPlacementInfersThePartitionCountFromTheKeys(t *testing.T) {
 		if kind < len(keyHashes) {
 			hash = keyHashes[kind]
 		}
-		p := Placement{Partitions: target, Target: "it has"}
+		p := Placement{Partitions: target, Target: "it has", Exact: true}
 		var err error
 		for line := range int64(100) {
 			r := &client.Record{Key: fmt.Append(nil, rng.Int64())}
@@ -74,8 +76,23 @@ func TestPlacementInfersThePartitionCountFromTheKeys(t *testing.T) {
 func TestPlacementDoesNotKeepThePartitionOfAChangedKey(t *testing.T) {
 	e := Encoders{Key: func([]byte) ([]byte, error) { return []byte{0, 0, 0, 0, 7, 2}, nil }}
 	for id, keeps := range map[int]bool{7: true, 8: false} {
-		r, origin, err := e.ParseRecord(fmt.Appendf(nil, `{"partition":1,"key":1,"key_schema_id":%d}`, id), 1)
+		r, origin, err := e.ParseRecord(fmt.Appendf(nil, `{"partition":1,"topic_partitions":2,"key":1,"key_schema_id":%d}`, id), 1)
 		require.NoError(t, err)
-		require.Equal(t, keeps, (&Placement{Partitions: 2}).Place(r, origin, 1) == nil)
+		require.Equal(t, keeps, (&Placement{Partitions: 2, Exact: true}).Place(r, origin, 1) == nil)
+	}
+}
+
+func TestPlacementAcceptsTheKeysOfEveryCommonPartitioner(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 6))
+	for _, hash := range keyHashes {
+		p := Placement{Partitions: 5}
+		place := func(shift int32) error {
+			r := &client.Record{Key: fmt.Append(nil, rng.Int64())}
+			return p.Place(r, Origin{Partition: int64((hash(r.Key, 5) + shift) % 5), HasPartition: true, Partitions: 5}, 1)
+		}
+		for range 100 {
+			require.NoError(t, place(0))
+		}
+		require.ErrorContains(t, place(1), "--repartition")
 	}
 }

@@ -10,10 +10,14 @@ import (
 
 // Every line of an export ends with the field more, which is false only in the last line of a complete export. Whether
 // a line is the last is known only later, so the sink holds the newest one back.
+//
+// The first and the last line also count the records so far. The first has the field only because tools such as DuckDB
+// derive their columns from the start of a file, and reject a field that appears later.
 const (
 	endOfObject = "}\n"
 	endWithMore = `,"more":true}` + "\n"
 	endOfExport = `,"more":false}` + "\n"
+	countField  = `,"export_records":%d`
 )
 
 // export is the state of a sink that writes an export.
@@ -22,6 +26,8 @@ type export struct {
 	// line is the line that is held back, or empty. record is its record.
 	line   bytes.Buffer
 	record client.Record
+	// released is the number of records before that line.
+	released int64
 }
 
 // SetPartitions sets the topic's partition count, which each line of the format JSON states.
@@ -55,6 +61,7 @@ func (s *Sink) Complete() {
 		writeJSONLine(&s.text, struct {
 			Topic      string `json:"topic"`
 			Partitions int32  `json:"topic_partitions"`
+			Records    int64  `json:"export_records"`
 			More       bool   `json:"more"`
 		}{Topic: s.export.topic, Partitions: s.json.partitions})
 		s.encoded = int64(s.text.Len())
@@ -64,6 +71,9 @@ func (s *Sink) Complete() {
 func (s *Sink) endLine(end string) {
 	before := s.text.Len()
 	s.text.Write(bytes.TrimSuffix(s.export.line.Bytes(), []byte(endOfObject)))
+	if s.export.released++; s.export.released == 1 || end == endOfExport {
+		fmt.Fprintf(&s.text, countField, s.export.released)
+	}
 	s.text.WriteString(end)
 	s.export.line.Reset()
 	s.noteBuffered(&s.export.record, s.text.Len()-before)

@@ -24,7 +24,7 @@ const noTimestampMs = -1
 var (
 	contentFields = []string{"key", "key_base64", "value", "value_base64", "headers"}
 	recordFields  = slices.Concat(contentFields, []string{
-		"time", "timestamp_ms", "topic", "partition", "offset", "topic_partitions", "more",
+		"time", "timestamp_ms", "topic", "partition", "offset", "topic_partitions", "export_records", "more",
 		"size_bytes", "truncated", "key_decoded", "value_decoded",
 	})
 	headerFields = []string{"key", "value", "value_base64"}
@@ -61,6 +61,9 @@ type Origin struct {
 	Partitions int64
 	// More says that the line is part of an export and not its last one. Last says that it is the last one.
 	More, Last bool
+	// Records is the number of records in the export up to and including this line. It is valid if HasRecords is set.
+	Records    int64
+	HasRecords bool
 	// FromAPI is set for a record in the form of the HTTP API, which the console saves.
 	FromAPI bool
 	// NewKey is set if an encoder has given the key another schema ID than the one that it was read with.
@@ -147,6 +150,9 @@ func parseOrigin(o object) (origin Origin, err error) {
 		return origin, err
 	}
 	if origin.Partitions, _, err = o.integer("topic_partitions"); err != nil {
+		return origin, err
+	}
+	if origin.Records, origin.HasRecords, err = o.integer("export_records"); err != nil {
 		return origin, err
 	}
 	more, inExport, err := o.boolean("more")

@@ -13,7 +13,7 @@ import (
 
 const adviseRepartition = "use a topic with %s, or add --repartition to choose new partitions by key"
 
-// The limits of the sample from which a partition count is inferred. Fewer keys could fit a count by chance.
+// The limits of the sample from which an import infers a partition count. Fewer keys could fit a count by chance.
 const (
 	minSampleKeys     = 8
 	maxSampleKeys     = 64
@@ -22,7 +22,7 @@ const (
 )
 
 // keyHashes are the default partitioners of the Java and Go clients, of librdkafka, and of Sarama.
-var keyHashes = []func(key []byte, partitions int32) int32{
+var keyHashes = [...]func(key []byte, partitions int32) int32{
 	func(key []byte, partitions int32) int32 { return client.ByKey(&client.Record{Key: key}, partitions) },
 	func(key []byte, partitions int32) int32 { return int32(crc32.ChecksumIEEE(key) % uint32(partitions)) },
 	func(key []byte, partitions int32) int32 {
@@ -41,13 +41,16 @@ type Placement struct {
 	Partitions int32
 	// Target names that topic in a sentence that ends with the count, as "topic orders has" does.
 	Target string
-	// Exact is set for an import, which requires a partition in every line.
+	// Exact is set for an import, which requires a partition in every line, and trusts a line that states the topic's
+	// partition count. Other input may have been edited, so each of its keys must be where a producer would put it.
 	Exact bool
 	// Ignore leaves all records to the producer's partitioner.
 	Ignore bool
 
-	// sample has the partitions of some keys, and highest is the highest partition. Both cover only the lines that do not
-	// state a partition count.
+	// ruledOut marks the keyHashes that would have put an earlier key elsewhere. An import does not use it.
+	ruledOut [len(keyHashes)]bool
+	// sample has the partitions of some keys, and highest is the highest partition. Both cover only the lines of an import
+	// that do not state a partition count.
 	sample  map[string]int32
 	highest int32
 }
@@ -60,17 +63,27 @@ func Partitioner(r *client.Record, partitions int32) int32 {
 	return r.Partition
 }
 
+// Keeps reports whether a line's partition matters. A topic with one partition cannot split a key.
+func (p *Placement) Keeps(o Origin) bool {
+	return !p.Ignore && (p.Exact || o.HasPartition && o.Partition != int64(client.Unassigned) && p.Partitions > 1)
+}
+
 // Place sets the partition of a record, or marks it as unassigned.
 func (p *Placement) Place(r *client.Record, o Origin, line int64) error {
-	if p.Ignore || !p.Exact && (!o.HasPartition || o.Partition == int64(client.Unassigned)) {
+	if !p.Keeps(o) {
 		r.Partition = client.Unassigned
 		return nil
 	}
 	if problem := p.findProblem(r, o); problem != "" {
 		return &InvalidError{line, problem}
 	}
-	r.Partition = int32(o.Partition)
-	if o.Partitions != 0 {
+	r.Partition = int32(o.Partition) % p.Partitions // Only a record without a key can be from a partition that the topic lacks.
+	if !p.Exact && !p.explainsKey(r) {
+		return &InvalidError{line, fmt.Sprintf("has a key in partition %d, where producers would not put it if %s %s; "+
+			"add --repartition to choose new partitions by key, or use --import if your producers have a partitioner of their own",
+			r.Partition, p.Target, output.Count(p.Partitions, "partition"))}
+	}
+	if !p.Exact || o.Partitions != 0 {
 		return nil
 	}
 	p.highest = max(p.highest, r.Partition)
@@ -92,8 +105,10 @@ func (p *Placement) findProblem(r *client.Record, o Origin) string {
 		return fmt.Sprintf("has partition %d; expected 0 to %d", o.Partition, fsm.MaxPartitions-1)
 	case o.Partitions != 0 && (o.Partitions <= o.Partition || o.Partitions > fsm.MaxPartitions):
 		return fmt.Sprintf("has topic_partitions %d; expected %d to %d", o.Partitions, o.Partition+1, fsm.MaxPartitions)
-	// An import of records without keys can leave further partitions empty, because it has no key to split.
-	case o.Partitions > count, o.Partitions != 0 && o.Partitions < count && (r.Key != nil || !p.Exact):
+	case r.Key == nil && !p.Exact: // There is no key to split.
+		return ""
+	// An import of records without keys can leave further partitions empty.
+	case o.Partitions > count, o.Partitions != 0 && o.Partitions < count && r.Key != nil:
 		stated := output.Count(o.Partitions, "partition")
 		return fmt.Sprintf("is from a topic with %s, but %s %d; "+adviseRepartition, stated, p.Target, count, stated)
 	case o.Partition >= count:
@@ -106,10 +121,26 @@ func (p *Placement) findProblem(r *client.Record, o Origin) string {
 	}
 }
 
-// End returns an error if the keys show that the lines which state no partition count come from a topic with another.
+// explainsKey reports whether one common partitioner puts the record's key, and all earlier ones, where they are.
+func (p *Placement) explainsKey(r *client.Record) bool {
+	if len(r.Key) == 0 { // librdkafka spreads empty keys.
+		return true
+	}
+	for i, hash := range keyHashes {
+		p.ruledOut[i] = p.ruledOut[i] || hash(r.Key, p.Partitions) != r.Partition
+	}
+	return slices.Contains(p.ruledOut[:], false)
+}
+
+// End returns an error if the lines of an import that state no partition count may come from a topic with another.
 func (p *Placement) End() error {
-	if len(p.sample) < minSampleKeys || p.explainsSample(p.Partitions) {
+	if p.explainsSample(p.Partitions) {
 		return nil
+	}
+	if len(p.sample) < minSampleKeys {
+		return fmt.Errorf("the keys of the input are not where producers would put them if %s %s; "+adviseRepartition+
+			`; to keep the partitions anyway, add "topic_partitions":%d to each line`,
+			p.Target, output.Count(p.Partitions, "partition"), "as many partitions as the original", p.Partitions)
 	}
 	for count := p.highest + 1; count <= maxInferredCount; count++ {
 		if p.explainsSample(count) {
@@ -123,7 +154,7 @@ func (p *Placement) End() error {
 
 // explainsSample reports whether a common partitioner puts the sampled keys where they are.
 func (p *Placement) explainsSample(count int32) bool {
-	return slices.ContainsFunc(keyHashes, func(hash func([]byte, int32) int32) bool {
+	return slices.ContainsFunc(keyHashes[:], func(hash func([]byte, int32) int32) bool {
 		for key, partition := range p.sample {
 			if hash([]byte(key), count) != partition {
 				return false

@@ -102,13 +102,31 @@ func (l *Reader) SortBy(rank func(line []byte) int64) error {
 }
 
 // WriteTo copies the input that Next has not returned yet, including a line that was passed to Unread.
-func (l *Reader) WriteTo(w io.Writer) (int64, error) {
+func (l *Reader) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, l.takeRest()) }
+
+// takeRest returns the input that Next has not returned yet, and leaves it to the caller.
+func (l *Reader) takeRest() io.Reader {
 	var ahead []byte
 	for _, line := range l.ahead {
 		ahead = append(append(ahead, line.text...), '\n')
 	}
 	l.ahead = nil
-	return io.Copy(w, io.MultiReader(bytes.NewReader(ahead), l.r))
+	return io.MultiReader(bytes.NewReader(ahead), l.r)
+}
+
+// SkipShort skips the next lines that are already buffered, up to the first that is longer than limit.
+func (l *Reader) SkipShort(limit int) {
+	buffered, _ := l.r.Peek(l.r.Buffered()) // Neither this nor Discard reads, so they cannot fail.
+	end := 0
+	for len(l.ahead) == 0 {
+		length := bytes.IndexByte(buffered[end:], '\n')
+		if length < 0 || length > limit {
+			break
+		}
+		end += length + 1
+		l.Number++
+	}
+	_, _ = l.r.Discard(end)
 }
 
 // ReadAll returns the entire input as one line, including any final LF.

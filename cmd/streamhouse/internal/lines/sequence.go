@@ -3,9 +3,11 @@ package lines
 import (
 	"errors"
 	"fmt"
+
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 )
 
-// ErrIncomplete is returned for an export that lacks its last line.
+// ErrIncomplete is returned for an export that lacks some of its lines.
 var ErrIncomplete = errors.New("the export is incomplete")
 
 const advisePartial = "if you have filtered or reordered it, or want the records that it has, add --partial"
@@ -20,12 +22,14 @@ type Sequence struct {
 
 	last     Origin
 	lastLine int64
+	// records is the number of records in the latest export.
+	records int64
 	// offsets has the latest offset of each partition since the last export ended.
 	offsets map[int64]int64
 }
 
 // Add checks the next line that is not blank.
-func (s *Sequence) Add(o Origin, line int64) error {
+func (s *Sequence) Add(o Origin, isRecord bool, line int64) error {
 	previous, seen := s.offsets[o.Partition]
 	backward := seen && o.HasPartition && o.HasOffset && o.Offset <= previous
 	s.Backward = s.Backward || backward && o.FromAPI && s.last.FromAPI
@@ -38,8 +42,16 @@ func (s *Sequence) Add(o Origin, line int64) error {
 				ErrIncomplete, line, o.Offset, o.Partition, previous, advisePartial)
 		}
 	}
-	if !s.Open() && o.More {
+	if !s.Open() && (o.More || o.Last) {
 		clear(s.offsets)
+		s.records = 0
+	}
+	if isRecord {
+		s.records++
+	}
+	if o.Last && o.HasRecords && o.Records != s.records && !s.Partial {
+		return fmt.Errorf("%w or changed: line %d ends an export of %s, but the input has %d of them; %s",
+			ErrIncomplete, line, output.Count(o.Records, "record"), s.records, advisePartial)
 	}
 	if o.HasPartition && o.HasOffset && (o.More || o.FromAPI) {
 		if s.offsets == nil {
