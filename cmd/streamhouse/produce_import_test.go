@@ -210,9 +210,11 @@ func TestImportNeedsTheEndOfAnExport(t *testing.T) {
 	export, empty := s.ok("", "consume", "t", "--export"), s.ok("", "consume", "empty", "--export")
 	all := slices.Collect(strings.Lines(export))
 	cut := all[0] + all[1]
-	for _, text := range []string{
-		cut, cut + all[2][:20], cut + export, export + cut, cut + empty, all[1] + all[0] + all[2], all[1] + all[2], all[0] + all[2],
-	} {
+	for _, text := range []string{all[1] + all[2], all[2], all[1] + all[0] + all[2]} {
+		s.requireNothingWritten(text, "new --create 1 --import", "the export is incomplete.* --partial")
+		s.ok(text, "produce", "copy", "--import", "--partial")
+	}
+	for _, text := range []string{cut, cut + all[2][:20], cut + export, export + cut, cut + empty, all[0] + all[2]} {
 		for _, mode := range []string{"--import", "--input=json"} {
 			r := s.run("", "produce", "new", "--create", "1", mode, "--file", writeTemp(t, text))
 			require.Equal(t, exitFailed, r.code, text)

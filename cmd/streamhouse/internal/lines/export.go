@@ -11,8 +11,8 @@ import (
 // Every line of an export ends with the field more, which is false only in the last line of a complete export. Whether
 // a line is the last is known only later, so the sink holds the newest one back.
 //
-// The first and the last line also count the records so far. The first has the field only because tools such as DuckDB
-// derive their columns from the start of a file, and reject a field that appears later.
+// The first and the last line also count the records so far. The first thus reveals a missing start before an import
+// writes anything. Tools such as DuckDB also need it, because they reject a field that appears only late in a file.
 const (
 	endOfObject = "}\n"
 	endWithMore = `,"more":true}` + "\n"

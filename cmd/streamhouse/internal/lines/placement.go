@@ -79,9 +79,9 @@ func (p *Placement) Place(r *client.Record, o Origin, line int64) error {
 	}
 	r.Partition = int32(o.Partition) % p.Partitions // Only a record without a key can be from a partition that the topic lacks.
 	if !p.Exact && !p.explainsKey(r) {
-		return &InvalidError{line, fmt.Sprintf("has a key in partition %d, where producers would not put it if %s %s; "+
+		return &InvalidError{line, fmt.Sprintf("has a key in partition %d, where producers would not put it in a topic with %s; "+
 			"add --repartition to choose new partitions by key, or use --import if your producers have a partitioner of their own",
-			r.Partition, p.Target, output.Count(p.Partitions, "partition"))}
+			r.Partition, output.Count(p.Partitions, "partition"))}
 	}
 	if !p.Exact || o.Partitions != 0 {
 		return nil
@@ -138,9 +138,9 @@ func (p *Placement) End() error {
 		return nil
 	}
 	if len(p.sample) < minSampleKeys {
-		return fmt.Errorf("the keys of the input are not where producers would put them if %s %s; "+adviseRepartition+
+		return fmt.Errorf("the keys of the input are not where producers would put them in a topic with %s; "+adviseRepartition+
 			`; to keep the partitions anyway, add "topic_partitions":%d to each line`,
-			p.Target, output.Count(p.Partitions, "partition"), "as many partitions as the original", p.Partitions)
+			output.Count(p.Partitions, "partition"), "as many partitions as the original", p.Partitions)
 	}
 	for count := p.highest + 1; count <= maxInferredCount; count++ {
 		if p.explainsSample(count) {

@@ -43,6 +43,9 @@ func (s *Sequence) Add(o Origin, isRecord bool, line int64) error {
 		}
 	}
 	if !s.Open() && (o.More || o.Last) {
+		if o.More && o.Records != 1 && !s.Partial {
+			return fmt.Errorf(`%w: it starts with line %d, which lacks "export_records":1; %s`, ErrIncomplete, line, advisePartial)
+		}
 		clear(s.offsets)
 		s.records = 0
 	}
