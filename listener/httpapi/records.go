@@ -99,12 +99,13 @@ type PositionParams struct {
 	TimestampMs Optional[int64]  `query:"timestamp_ms" minimum:"0" doc:"Starts at the first record with at least this timestamp, or before that record with from=end. It is a position, so use since_ms and until_ms for a time range."`
 	SinceMs     Optional[int64]  `query:"since_ms" minimum:"0" doc:"Returns only the records with at least this timestamp."`
 	UntilMs     Optional[int64]  `query:"until_ms" minimum:"0" doc:"Returns only the records with a lower timestamp than this. It must not be before since_ms."`
+	Exhaustive  bool             `query:"exhaustive" doc:"Reads every partition to its end, so that the time range includes the records that arrived long after until_ms."`
 }
 
 func (p PositionParams) position() browse.Position {
 	return browse.Position{
 		Backward: p.From == "end", Offset: (*int64)(p.Offset.Pointer()), TimestampMs: p.TimestampMs.Pointer(),
-		SinceMs: p.SinceMs.Pointer(), UntilMs: p.UntilMs.Pointer(),
+		SinceMs: p.SinceMs.Pointer(), UntilMs: p.UntilMs.Pointer(), Exhaustive: p.Exhaustive,
 	}
 }
 

@@ -183,6 +183,10 @@ func TestSearchResumesAtItsCursor(t *testing.T) {
 	require.Contains(t, f.recordEvents("/topics/t/search?text=a&from=end&limit=1")().data, `"value":"a2"`)
 }
 
+func TestExhaustiveReachesThePosition(t *testing.T) {
+	require.True(t, PositionParams{Exhaustive: true}.position().Exhaustive)
+}
+
 func TestTimeRangeIgnoresStrayRecords(t *testing.T) {
 	f := newRecordsFixture(t)
 	call[WrittenRecords](f, http.MethodPost, recordsPath, `{"records":[{"partition":0,"timestamp_ms":9000,"value":"stray"},

@@ -80,6 +80,8 @@ type Position struct {
 	Offset, TimestampMs *int64
 	// SinceMs and UntilMs leave out the records with an earlier timestamp than SinceMs, or at least UntilMs.
 	SinceMs, UntilMs *int64
+	// Exhaustive reads every partition to its end, however long after UntilMs the rest was uploaded.
+	Exhaustive bool
 }
 
 // scope is the set of partitions that a request reads.

@@ -37,13 +37,15 @@ type cursor struct {
 	first     int32
 	startMs   int64
 	laneTimes []int64
+	// exhaustive is the Position.Exhaustive for the later groups.
+	exhaustive bool
 }
 
 const (
 	plainFormat    = 1
 	extendedFormat = 2
 	cursorFields   = 4 // of both formats
-	extendedFields = 5 // that follow in the extended format
+	extendedFields = 6 // that follow in the extended format
 )
 
 // incarnationOf distinguishes a topic from other topics, including earlier ones of the same name.
@@ -58,15 +60,12 @@ func (s *scope) newCursor(at Position) cursor {
 
 // String returns the text of the cursor.
 func (c cursor) String() string {
-	values := []int64{plainFormat, 0, c.incarnation, int64(c.partition)}
-	if c.backward {
-		values[1] = 1
-	}
+	values := []int64{plainFormat, flagValue(c.backward), c.incarnation, int64(c.partition)}
 	if c.fingerprint == 0 && c.times == timerange.All() {
 		values = appendDeltas(values, c.offsets)
 	} else {
 		values[0] = extendedFormat
-		values = append(values, c.times.FromMs, c.times.UntilMs, c.fingerprint, int64(c.first), c.startMs)
+		values = append(values, c.times.FromMs, c.times.UntilMs, c.fingerprint, int64(c.first), c.startMs, flagValue(c.exhaustive))
 		values = appendList(appendList(appendList(values, c.offsets), c.ends), c.laneTimes)
 		values = appendList(appendList(values, c.early), c.unconfirmed)
 	}
@@ -75,6 +74,13 @@ func (c cursor) String() string {
 		data = binary.AppendVarint(data, v)
 	}
 	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data)))
+}
+
+func flagValue(set bool) int64 {
+	if set {
+		return 1
+	}
+	return 0
 }
 
 func appendList[T int32 | int64](values []int64, list []T) []int64 {
@@ -141,7 +147,7 @@ func (c *cursor) parseExtended(v []int64) bool {
 		return false
 	}
 	c.times, c.fingerprint, c.first, c.startMs = timerange.Range{FromMs: v[0], UntilMs: v[1]}, v[2], int32(v[3]), v[4]
-	v = v[extendedFields:]
+	c.exhaustive, v = v[5] != 0, v[extendedFields:]
 	if !cutList(&v, &c.offsets) || !cutList(&v, &c.ends) || !cutList(&v, &c.laneTimes) || !cutList(&v, &c.early) ||
 		!cutList(&v, &c.unconfirmed) || len(v) > 0 {
 		return false

@@ -30,7 +30,12 @@ func TestTextIsFoundAsItIsShown(t *testing.T) {
 		{"left\u202eright", `t\u202er`, true},
 		{"\xca\xfe\x41", "FE 41", true},
 		{"Grüße aus ZÜRICH", "zürich", true},
-		{"Grüße aus zürich", "GRÜSSE AUS ZÜRICH", true},
+		{"Grüße aus zürich", "GRÜẞE AUS ZÜRICH", true},
+		{"class", "ß", false},
+		{"kim", "ı", false},
+		{"STRASSE", "straße", false},
+		{"Straße", "strasse", false},
+		{"class", "ſ", false},
 		{`{"city":"Z\u00dcRICH"}`, `z\u00fcrich`, true},
 		{"ΟΔΌΣ", "οδός", true},
 		{"\xff МОСКВА", "москва", true},
@@ -71,7 +76,12 @@ func FuzzFoldedText(f *testing.F) {
 		rng, chars := rand.New(rand.NewPCG(seed, 5)), []rune(text+"é")
 		var changed []byte
 		for _, c := range chars {
-			changed = utf8.AppendRune(changed, unicode.To(rng.IntN(unicode.MaxCase), c))
+			for range rng.IntN(4) {
+				if other := unicode.SimpleFold(c); (other < utf8.RuneSelf) == (c < utf8.RuneSelf) {
+					c = other
+				}
+			}
+			changed = utf8.AppendRune(changed, c)
 		}
 		require.True(t, newMatcher(Filter{Text: string(chars[rng.IntN(len(chars)):])}).matches(&record.Record{Value: changed}))
 	})

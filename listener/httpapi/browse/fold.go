@@ -13,12 +13,21 @@ const ones, highBits = 0x0101010101010101, 0x8080808080808080
 // needsFolding reports whether text has a letter beyond ASCII that has another case.
 func needsFolding(text []byte) bool {
 	return utf8.Valid(text) && slices.ContainsFunc([]rune(string(text)), func(c rune) bool {
-		return c >= utf8.RuneSelf && (unicode.SimpleFold(c) != c || foldRune(c) != c)
+		return c >= utf8.RuneSelf && unicode.SimpleFold(c) != c
 	})
 }
 
-// foldRune goes through the upper case, because some letters have two lowercase forms, such as the Greek sigma.
-func foldRune(c rune) rune { return unicode.ToLower(unicode.ToUpper(c)) }
+// foldRune returns the same character for all that are equal under Unicode's simple case folding. The long s and the
+// Kelvin sign do not become ASCII, because a search for an ASCII text would not find them in return.
+func foldRune(c rune) rune {
+	lowest := c
+	for other := unicode.SimpleFold(c); other != c; other = unicode.SimpleFold(other) {
+		if other >= utf8.RuneSelf {
+			lowest = min(lowest, other)
+		}
+	}
+	return lowest
+}
 
 // shortFolds caches foldRune for the characters of two bytes, which include most alphabets with cases.
 var shortFolds = sync.OnceValue(func() *[1 << 11]rune {
@@ -41,8 +50,6 @@ func appendFolded(dst, src []byte) []byte {
 		switch {
 		case size == 1:
 			dst = append(dst, src[0])
-		case c == 'ß' || c == 'ẞ': // Its usual upper case is SS.
-			dst = append(dst, "ss"...)
 		case size == 2:
 			dst = utf8.AppendRune(dst, folds[c])
 		default:

@@ -110,7 +110,7 @@ func (s *scope) startPages(ctx context.Context, at Position) (c cursor, bounds [
 		return c, bounds, err
 	}
 	lanes := s.lanes(c.offsets, bounds, at.Backward)
-	c.early, err = s.narrow(ctx, lanes, bounds)
+	c.early, err = s.narrow(ctx, lanes, bounds, at.Exhaustive)
 	for i, l := range lanes {
 		c.offsets[i], c.ends = l.position(), append(c.ends, l.farEnd())
 	}

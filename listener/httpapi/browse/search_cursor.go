@@ -28,7 +28,7 @@ func (r SearchRequest) fingerprint() int64 {
 func (s *Search) start(ctx context.Context) error {
 	at := s.req.Position
 	s.origin = s.scope.newCursor(at)
-	s.origin.fingerprint = s.req.fingerprint()
+	s.origin.fingerprint, s.origin.exhaustive = s.req.fingerprint(), at.Exhaustive
 	if at.TimestampMs != nil {
 		s.origin.startMs = *at.TimestampMs
 	}
@@ -42,7 +42,7 @@ func (s *Search) addPartitions(ctx context.Context, at Position) error {
 		return err
 	}
 	lanes := s.scope.lanes(offsets, bounds, at.Backward)
-	early, err := s.scope.narrow(ctx, lanes, bounds)
+	early, err := s.scope.narrow(ctx, lanes, bounds, at.Exhaustive)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (s *Search) resume(ctx context.Context) error {
 	if s.scope.first += int32(len(numbers)); len(numbers) < MaxMergedPartitions || len(s.scope.partitions()) == 0 {
 		return nil
 	}
-	at := Position{Backward: c.backward}
+	at := Position{Backward: c.backward, Exhaustive: c.exhaustive}
 	if c.startMs >= 0 {
 		at.TimestampMs = &c.startMs
 	}

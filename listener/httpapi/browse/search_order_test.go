@@ -38,7 +38,8 @@ func places(records []Record) []string {
 func newSearchFixture(t *testing.T, rng *rand.Rand, ordered bool) *fixture {
 	t.Helper()
 	partitions := 1 + rng.Int32N(6)
-	f := newFixture(t, uint32(partitions), rng.IntN(2) == 0)
+	empty := rng.Int32N(2) << (5 + rng.IntN(3)) // further partitions shorten the horizon
+	f := newFixture(t, uint32(partitions+empty), rng.IntN(2) == 0)
 	f.Meta.FinishUpgrade(t)
 	now, batches := int64(2*yearMs), make(map[uint64][]record.Batch)
 	for range 1 + rng.IntN(40) {
@@ -125,7 +126,7 @@ func modelSearch(partitions [][]Record, req SearchRequest) (matches []Record, ex
 					older++
 				}
 			}
-			if 2*older <= n {
+			if older < 2 || 2*older <= n {
 				latest = max(latest, sign*r.TimestampMs)
 			}
 			if bytes.Contains(r.Value, []byte(req.Filter.Text)) {
@@ -193,7 +194,7 @@ func FuzzSearchOrder(f *testing.F) {
 func TestStrayTimestampsHoldBackNoMatches(t *testing.T) {
 	const records = 1500
 	for _, backward := range []bool{false, true} {
-		for _, run := range []int{1, maxHorizonRecords / 2} {
+		for _, run := range []int{1, 70} {
 			f, shift, first := newFixture(t, 2, true), int64(yearMs), 10
 			if backward {
 				shift, first = -yearMs, records-10-run
@@ -215,6 +216,36 @@ func TestStrayTimestampsHoldBackNoMatches(t *testing.T) {
 			}
 			require.Equal(t, [2]int{100, 100}, shown, "backward=%t run=%d", backward, run)
 		}
+	}
+}
+
+func TestLongRunOfLateRecordsHoldsBackNoMatches(t *testing.T) {
+	for _, c := range []struct{ matches, run int }{{500, 70}, {5000, horizonOf(2).records / 2}} {
+		f := newFixture(t, 2, true)
+		batch := make([]record.Record, c.matches)
+		for i := range batch {
+			batch[i] = record.Record{TimestampMs: yearMs + int64(i), Value: []byte("match")}
+		}
+		f.store(0, batch...)
+		f.store(1, batch...)
+		f.store(0, make([]record.Record, c.run)...)
+		found, _, err := f.search(t.Context(), SearchRequest{Position: Position{Backward: true}, Filter: Filter{Text: "match"}, Limit: 200})
+		require.NoError(t, err)
+		require.Len(t, slices.DeleteFunc(found, func(r Record) bool { return r.Partition != 0 }), 100, "run=%d", c.run)
+	}
+}
+
+func TestStrayLastRecordDoesNotMoveItsPredecessor(t *testing.T) {
+	f := newFixture(t, 2, true)
+	for number, seconds := range [][]int64{{-9, -1, -86400}, {-8, -7, -6}} {
+		for _, s := range seconds {
+			f.store(int32(number), record.Record{TimestampMs: yearMs + 1000*s, Value: strconv.AppendInt(nil, s, 10)})
+		}
+	}
+	for backward, want := range map[bool]string{false: "-9 -8 -7 -6 -1 -86400", true: "-86400 -1 -6 -7 -8 -9"} {
+		found, _, err := f.search(t.Context(), SearchRequest{Position: Position{Backward: backward}, Limit: 10})
+		require.NoError(t, err)
+		require.Equal(t, want, values(found))
 	}
 }
 
@@ -267,6 +298,26 @@ func TestResumedSearchCountsDeletedRecords(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, values(found))
 		require.EqualValues(t, 4-len(found), reports[len(reports)-1].Skipped)
+	}
+}
+
+func TestBackwardSearchCountsDeletedRecordsWhenItReachesThem(t *testing.T) {
+	for _, partitions := range []uint32{1, 2} {
+		f := newFixture(t, partitions, true)
+		f.write(0, make([]string, 1000)...)
+		last := Progress{}
+		for i, want := range []struct{ limit, matches, skipped int }{{5, 5, 0}, {5, 5, 0}, {889, 889, 0}, {5, 1, 100}} {
+			req := SearchRequest{Position: Position{Backward: true}, Cursor: last.Cursor, Limit: want.limit}
+			found, reports, err := f.search(t.Context(), req)
+			require.NoError(t, err)
+			last = reports[len(reports)-1]
+			require.Len(t, found, want.matches)
+			require.EqualValues(t, want.skipped, last.Skipped, "request %d", i)
+			if i == 0 {
+				f.trim(0, 100)
+			}
+		}
+		require.False(t, last.More)
 	}
 }
 

@@ -33,7 +33,7 @@ func (s *scope) hasRange() bool { return s.times != timerange.All() }
 
 // narrow shrinks the lanes of the scope to the offsets that can hold records of its time range. It returns the
 // partitions that are not read to their end.
-func (s *scope) narrow(ctx context.Context, lanes []*lane, bounds []fetch.Bounds) (early []int32, err error) {
+func (s *scope) narrow(ctx context.Context, lanes []*lane, bounds []fetch.Bounds, exhaustive bool) (early []int32, err error) {
 	numbers := s.partitions()
 	if s.times.FromMs != math.MinInt64 {
 		starts, err := s.reader.FindTime(ctx, numbers, s.times.FromMs)
@@ -44,7 +44,7 @@ func (s *scope) narrow(ctx context.Context, lanes []*lane, bounds []fetch.Bounds
 			l.from = max(l.from, min(starts[i], l.to))
 		}
 	}
-	if !s.times.HasEnd() {
+	if exhaustive || !s.times.HasEnd() {
 		return nil, nil
 	}
 	ends := make([]int64, len(bounds))

@@ -109,4 +109,20 @@ func TestRangeReadsOnlyTheSegmentsThatCanHoldIt(t *testing.T) {
 	_, reports, err := f.search(t.Context(), SearchRequest{Position: Position{SinceMs: new(10 * hour), UntilMs: new(12 * hour)}, Limit: 10})
 	require.NoError(t, err)
 	require.Less(t, reports[len(reports)-1].Bytes, int64(7*size))
+
+	f.store(0, record.Record{TimestampMs: 11 * hour, Key: []byte("late")})
+	for backward, want := range map[bool]string{false: "10 11 late", true: "late 11 10"} {
+		at := Position{Backward: backward, SinceMs: new(10 * hour), UntilMs: new(12 * hour), Exhaustive: true}
+		records, last := f.pages(at, 1)
+		require.Equal(t, want, keys(records))
+		require.Empty(t, last.EndedEarly)
+
+		first, reports, err := f.search(t.Context(), SearchRequest{Position: at, Limit: 1})
+		require.NoError(t, err)
+		rest, reports, err := f.search(t.Context(), SearchRequest{Cursor: reports[len(reports)-1].Cursor, Limit: 10})
+		require.NoError(t, err)
+		require.Equal(t, want, keys(append(first, rest...)))
+		c, _ := parseCursor(reports[len(reports)-1].Cursor)
+		require.True(t, c.exhaustive, "the later groups of partitions need it")
+	}
 }

@@ -8,24 +8,24 @@ import (
 
 // A search ranks a match like a merge: by the latest time up to it in its lane. Every examined record counts, so that
 // a lane without matches also shows how far it has come. A stray record does not count, because it would hold back the
-// rest of its lane. A record is stray if most of the records in its horizon are older.
+// rest of its lane. A record is stray if most of the records in its horizon, and at least two, are older.
 //
 // Unlike the lookahead of a page, this rule does not depend on where a read or a request ends. A search therefore has
 // one order for all limits. Times are complemented in a backward lane, so "later" means older there.
 
 const (
-	maxHorizonRecords = 128
 	// minHorizonRecords keeps a single large record from deciding alone.
 	minHorizonRecords = 3
-	// chunkStamps is how many stamps a timeline collects before it reduces them to levels.
-	chunkStamps = 8 * maxHorizonRecords
+	// minChunkStamps is how many stamps a timeline collects before it reduces them to levels, unless two horizons are more.
+	minChunkStamps = 1024
 )
 
 // horizon limits the records that follow a record in its lane, and decide whether it is stray.
 type horizon struct{ records, bytes int }
 
+// horizonOf gives each lane the same share as the lookahead of a page.
 func horizonOf(lanes int) horizon {
-	return horizon{min(max(lookaheadRecords/lanes, minLookaheadRecords), maxHorizonRecords), max(lookaheadBytes/lanes, minReadBytes)}
+	return horizon{max(lookaheadRecords/lanes, minLookaheadRecords), max(lookaheadBytes/lanes, minReadBytes)}
 }
 
 func (h horizon) full(records, bytes int) bool {
@@ -53,7 +53,7 @@ func (h horizon) isStray(stamps []stamp) bool {
 			break
 		}
 	}
-	return 2*older > records
+	return older >= 2 && 2*older > records // a single older record can be the stray one itself
 }
 
 // judgeable returns how many of the stamps are followed by their whole horizon.
@@ -100,7 +100,7 @@ func (t *timeline) discardBelow(offset int64) {
 }
 
 func (t *timeline) add(s stamp) {
-	if t.chunk = append(t.chunk, s); len(t.chunk) == chunkStamps {
+	if t.chunk = append(t.chunk, s); len(t.chunk) == max(minChunkStamps, 2*t.records) {
 		t.reduceChunk()
 	}
 }

@@ -32,6 +32,9 @@ func (m *match) cost() int {
 
 // track is a lane of a search, together with what the order needs to know about it.
 type track struct {
+	// farEnd is that of the lane before the request has met any deletion.
+	farEnd int64
+
 	// These fields belong to the goroutine that is advancing the track.
 	lane *lane
 	time int64
@@ -56,7 +59,7 @@ type track struct {
 }
 
 func newTrack(l *lane, time int64) *track {
-	t := &track{lane: l, time: time}
+	t := &track{farEnd: l.farEnd(), lane: l, time: time}
 	t.publish()
 	return t
 }
@@ -77,6 +80,9 @@ func (t *track) rest(at bookmark) lane {
 	l := t.passed
 	if l.backward {
 		l.to = at.position
+		if l.to > t.farEnd+l.expired { // The deleted offsets stay in the cursor until a request reaches them.
+			l.from, l.expired = t.farEnd, 0
+		}
 	} else {
 		l.from = at.position
 	}
