@@ -30,7 +30,7 @@ interface Props {
 export function Header({ section, session, signOut }: Props): VNode {
   const admitted = session && !session.login_required;
   return (
-    <header class="top">
+    <header class={session?.signed_in ? "top signed-in" : "top"}>
       <div class="identity">
         <a class="brand" href={href([])}>
           <img src={`${root}/ui/assets/icon.svg`} alt="" width={22} height={22} />
@@ -59,11 +59,13 @@ export function Header({ section, session, signOut }: Props): VNode {
       )}
       <div class="viewer">
         {admitted && (
-          <span class="muted served-by">
-            Served by <Text>{session.node_id}</Text>
-          </span>
+          <div class="viewer-names">
+            {session.user !== "ANONYMOUS" && <Text>{session.user}</Text>}
+            <span class="muted small served-by">
+              Served by <Text>{session.node_id}</Text>
+            </span>
+          </div>
         )}
-        {admitted && session.user !== "ANONYMOUS" && <Text>{session.user}</Text>}
         {session?.signed_in && (
           <button class="quiet" disabled={signOut.busy} onClick={signOut.start}>
             {signOut.busy ? "Signing out…" : "Sign out"}

@@ -1,4 +1,4 @@
-import type { Page } from "@playwright/test";
+import type { Page, Route } from "@playwright/test";
 import { api, createTopic, produce } from "../cluster";
 import { audit, button, cells, expect, field, link, test, visit } from "../page";
 
@@ -87,6 +87,40 @@ test("a time range has exactly its records, in pages, searches and exports", asy
   await button(page, "Show").click();
   await expect(page.getByText("The end time is before the start time.")).toBeVisible();
   await expect(page.getByRole("table")).toBeHidden();
+});
+
+for (const { query, label, next, shows, records } of [
+  { query: "q=packetresponder", label: "Export all matches", next: "More", shows: 400, records: 500 },
+  {
+    query: `from=time&time=${start + 600 * minute}&until=${start + 660 * minute}`,
+    label: "Export the time range",
+    next: "Newer records",
+    shows: 10,
+    records: 60,
+  },
+]) {
+  test(`"${label}" reads every partition to its end, and continues after "${next}"`, async ({ page }) => {
+    const held = new Promise<Route>((resolve) => void page.route(/exhaustive=true/, resolve));
+    await visit(page, `topics/datanode/records?${query}`);
+    const exported = exportedKeys(page, label);
+    const route = await held;
+    await button(page, next).or(link(page, next)).click();
+    await expect.poll(() => keys(page)).toHaveLength(shows);
+    await expect(button(page, "Cancel the export (0)")).toBeVisible();
+    await audit(page, "a running export");
+    await route.continue();
+    expect(await exported).toHaveLength(records);
+  });
+}
+
+test("a search that has ended early offers all matches", async ({ page }) => {
+  await page.route(/\/search\?/, async (route) => {
+    const body = (await (await route.fetch()).text()).replace('"reason"', '"ended_early_partitions":[1],"reason"');
+    await route.fulfill({ contentType: "text/event-stream", body });
+  });
+  await visit(page, "topics/datanode/records?q=blk_7919");
+  await expect(button(page, "Export all matches")).toBeVisible();
+  await expect(button(page, "Export JSON Lines")).toBeHidden();
 });
 
 test("a search that is cut off says so, and continues without a gap", async ({ page }) => {

@@ -133,8 +133,35 @@ function Pages(props: { topic: Topic; source: Source; selection: Selection; curs
       </Card>
     );
   }
+  const { data } = page;
+  const hasOthers = Boolean(data?.more || cursor || data?.ended_early_partitions);
+  // The head stays mounted while another page loads, so that an export of the time range continues.
   return (
     <div class="card">
+      <div class="card-head" hidden={!data}>
+        {data && (
+          <span class="muted">
+            {plural(data.records.length, "record")}
+            {coverage(data.records)}, read at {clock(page.loadedMs ?? 0)}
+          </span>
+        )}
+        <div class="actions">
+          {data && (
+            <Export
+              {...source}
+              records={data.records}
+              partial={hasOthers || Boolean(data.skipped || data.unavailable_partitions)}
+            />
+          )}
+          <ExportAll
+            label="Export the time range"
+            topic={topic.name}
+            selection={selection}
+            hidden={!hasOthers || !hasRange(selection)}
+          />
+          {refresh}
+        </div>
+      </div>
       <Loaded resource={page}>
         {({
           records,
@@ -145,19 +172,6 @@ function Pages(props: { topic: Topic; source: Source; selection: Selection; curs
           ended_early_partitions: early,
         }) => (
           <>
-            <div class="card-head">
-              <span class="muted">
-                {plural(records.length, "record")}
-                {coverage(records)}, read at {clock(page.loadedMs ?? 0)}
-              </span>
-              <div class="actions">
-                <Export {...source} records={records} partial={Boolean(more || cursor || skipped || missing)} />
-                {(more || cursor) && hasRange(selection) && (
-                  <ExportAll label="Export the time range" topic={topic.name} selection={selection} />
-                )}
-                {refresh}
-              </div>
-            </div>
             <SkippedRecords count={skipped} />
             <MissingPartitions partitions={missing} />
             <EndedEarly partitions={early} />

@@ -21,12 +21,14 @@ interface ButtonProps {
   label: string;
   topic: string;
   disabled?: boolean;
+  /** Hides the button unless its export is running or has failed. Unmounting it would cancel the export. */
+  hidden?: boolean;
   /** Returns the content of the file, and may report how many records it has so far. */
   collect: (signal: AbortSignal, onProgress: (records: number) => void) => Promise<BlobPart[]>;
 }
 
 /** ExportButton saves a whole file or none, because nothing in a partial file would show that it is partial. */
-function ExportButton({ label, topic, disabled, collect }: ButtonProps): VNode {
+function ExportButton({ label, topic, disabled, hidden, collect }: ButtonProps): VNode | null {
   const [abort, setAbort] = useState<AbortController>();
   const [records, setRecords] = useState(0);
   const [error, setError] = useState("");
@@ -41,6 +43,7 @@ function ExportButton({ label, topic, disabled, collect }: ButtonProps): VNode {
       .catch((cause: unknown) => setError(run.signal.aborted ? "" : toApiError(cause).message))
       .finally(() => setAbort(undefined));
   };
+  if (hidden && !abort && !error) return null;
   return (
     <>
       {error && (
@@ -61,10 +64,11 @@ interface ExportProps {
   reading: Reading;
   /** The selection has more records than these. */
   partial?: boolean;
+  hidden?: boolean;
 }
 
 /** Export saves records as JSON Lines in the form of the API. It reads the truncated ones again, in full. */
-export function Export({ topic, records, reading, partial }: ExportProps): VNode {
+export function Export({ topic, records, reading, partial, hidden }: ExportProps): VNode {
   const collect: ButtonProps["collect"] = async (abort, onProgress) => {
     const lines: string[] = [];
     for (const shown of records) {
@@ -83,15 +87,22 @@ export function Export({ topic, records, reading, partial }: ExportProps): VNode
     return lines;
   };
   const label = partial ? `Export the ${count(records.length)} shown` : "Export JSON Lines";
-  return <ExportButton label={label} topic={topic} disabled={records.length === 0} collect={collect} />;
+  return <ExportButton label={label} topic={topic} disabled={records.length === 0} hidden={hidden} collect={collect} />;
 }
 
 /** The browser holds the whole file before it saves it. */
 const maxExportBytes = 256 << 20;
 const recordsPerRequest = 1000;
 
+interface ExportAllProps {
+  label: string;
+  topic: string;
+  selection: Selection;
+  hidden: boolean;
+}
+
 /** ExportAll is like Export, but saves every record of a selection. */
-export function ExportAll({ label, topic, selection }: { label: string; topic: string; selection: Selection }): VNode {
+export function ExportAll({ label, topic, selection, hidden }: ExportAllProps): VNode {
   const collect: ButtonProps["collect"] = async (signal, onProgress) => {
     const parts: Blob[] = [];
     let [records, size] = [0, 0];
@@ -123,5 +134,5 @@ export function ExportAll({ label, topic, selection }: { label: string; topic: s
     } while (cursor);
     return parts;
   };
-  return <ExportButton label={label} topic={topic} collect={collect} />;
+  return <ExportButton label={label} topic={topic} hidden={hidden} collect={collect} />;
 }

@@ -9,7 +9,7 @@ export interface SearchRequest {
   limit: number;
   /** Continues an earlier request. */
   cursor?: string;
-  /** Leaves large records as they are. */
+  /** Leaves large records as they are, and reads every partition to its end. */
   whole?: boolean;
 }
 
@@ -29,7 +29,7 @@ export async function runSearch(
   const { partition, ...common } = { ...commonParams(selection), ...filterParams(selection), limit };
   const query = whole ? { ...common, max_value_bytes: undefined } : common;
   const next = { path: { topic }, query };
-  const first = { path: { topic }, query: { ...query, partition, ...positionParams(selection) } };
+  const first = { path: { topic }, query: { ...query, partition, ...positionParams(selection), exhaustive: whole } };
   let done: SearchDone | undefined;
   await readEvents(
     (signal) =>

@@ -74,6 +74,7 @@ export function Search({ source, selection }: { source: Source; selection: Selec
 
   const { matches, progress, examined, skipped } = found;
   const hasGaps = skipped > 0 || progress?.unavailable_partitions !== undefined;
+  const endedEarly = progress?.ended_early_partitions !== undefined;
   const complete = outcome === "end" && !hasGaps;
   return (
     <div class="card">
@@ -89,21 +90,25 @@ export function Search({ source, selection }: { source: Source; selection: Selec
             ({bytes(found.scannedBytes)} read)
           </span>
         </span>
-        {running ? (
-          <div class="actions">
-            <progress
-              aria-label="Search progress"
-              value={progress?.scanned_records ?? 0}
-              max={Math.max(progress?.total_records ?? 1, 1)}
-            />
-            <button onClick={() => setOutcome("stopped")}>Stop</button>
-          </div>
-        ) : (
-          <div class="actions">
-            <Export {...source} records={matches} partial={!complete} />
-            {outcome !== "end" && <ExportAll label="Export all matches" topic={source.topic} selection={selection} />}
-          </div>
-        )}
+        <div class="actions">
+          <Export {...source} records={matches} partial={!complete || endedEarly} hidden={running} />
+          <ExportAll
+            label="Export all matches"
+            topic={source.topic}
+            selection={selection}
+            hidden={running || (outcome === "end" && !endedEarly)}
+          />
+          {running && (
+            <>
+              <progress
+                aria-label="Search progress"
+                value={progress?.scanned_records ?? 0}
+                max={Math.max(progress?.total_records ?? 1, 1)}
+              />
+              <button onClick={() => setOutcome("stopped")}>Stop</button>
+            </>
+          )}
+        </div>
       </div>
       {outcome instanceof ApiError && (
         <p class="notice bad" role="alert">
