@@ -52,7 +52,9 @@ var nodeStates = map[fsm.NodeState]streamhousev1.NodeState{
 
 // GetClusterStatus queries every node for its replicas and its report. A node that does not respond within a second is
 // described from this node's metadata.
-func (a *Cluster) GetClusterStatus(ctx context.Context, r *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
+func (a *Cluster) GetClusterStatus(
+	ctx context.Context, r *streamhousev1.GetClusterStatusRequest,
+) (*streamhousev1.GetClusterStatusResponse, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}

@@ -37,8 +37,13 @@ func TestUnusableConfigsAreRejectedUnlessTheyAreStored(t *testing.T) {
 	f.Meta.FinishUpgrade(t)
 	f.Meta.CreateTopic(t, "plain", 1, nil)
 	for i, unusable := range []map[string]string{
-		{fsm.ConfigDeleteRetention: "-1"}, {fsm.ConfigMinCompactionLag: "-1"}, {fsm.ConfigMaxCompactionLag: "0"}, {fsm.ConfigSegmentMs: "0"},
-		{fsm.ConfigMinDirtyRatio: "50"}, {fsm.ConfigMinDirtyRatio: "NaN"}, {fsm.ConfigMinCompactionLag: "2", fsm.ConfigMaxCompactionLag: "1"},
+		{fsm.ConfigDeleteRetention: "-1"},
+		{fsm.ConfigMinCompactionLag: "-1"},
+		{fsm.ConfigMaxCompactionLag: "0"},
+		{fsm.ConfigSegmentMs: "0"},
+		{fsm.ConfigMinDirtyRatio: "50"},
+		{fsm.ConfigMinDirtyRatio: "NaN"},
+		{fsm.ConfigMinCompactionLag: "2", fsm.ConfigMaxCompactionLag: "1"},
 	} {
 		stored := f.Meta.CreateTopic(t, "stored"+strconv.Itoa(i), 1, unusable).Name
 		for _, options := range []TopicOptions{{}, {KafkaRules: true}, {KafkaRules: true, ValidateOnly: true}} {

@@ -17,9 +17,9 @@ import (
 	"github.com/streamhouse/streamhouse/internal/units"
 )
 
-// checkKeepsRecords rejects an unconfirmed change that can delete records or split keys, unless the topic is known to have
-// none. It does not matter whether any would expire immediately, because a retention of six minutes deletes them soon.
-// The error describes the effect, so that it serves as the preview of the change.
+// checkKeepsRecords rejects an unconfirmed change that can delete records or split keys, unless the topic is known to
+// have none. It does not matter whether any would expire immediately, because a retention of six minutes deletes them
+// soon. The error describes the effect, so that it serves as the preview of the change.
 func (a *Topics) checkKeepsRecords(ctx context.Context, t *fsm.Topic, c *metav1.AlterTopic) error {
 	view, next := a.meta.View(), t.WithConfigsOf(c)
 	changes := fsm.DestructiveChanges(t, next)

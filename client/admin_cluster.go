@@ -245,8 +245,8 @@ func (a *Admin) FinishUpgrade(ctx context.Context) error {
 	return err
 }
 
-// UpgradeHeld reports whether [Admin.HoldUpgrade] has pinned the feature level. It returns nil if that is unknown, because
-// the object store does not respond or the node is too old to report it.
+// UpgradeHeld reports whether [Admin.HoldUpgrade] has pinned the feature level. It returns nil if that is unknown,
+// because the object store does not respond or the node is too old to report it.
 func (a *Admin) UpgradeHeld(ctx context.Context) (*bool, error) {
 	res, err := request(ctx, a.c, idempotent, api.GetClusterStatus, &streamhousev1.GetClusterStatusRequest{IncludeUpgradeHold: true})
 	if err != nil {

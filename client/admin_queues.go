@@ -217,7 +217,7 @@ func queueSummaryFrom(s *streamhousev1.QueueSummary) QueueSummary {
 		Name: s.GetName(), Topics: s.GetTopics(), Counts: queueCountsFrom(s.GetCounts()), DeadLetterTopic: s.GetDeadLetterTopic(),
 		OldestDueAge: time.Duration(s.GetOldestDueAgeMs()) * time.Millisecond, UnavailablePartitions: int(s.GetUnavailablePartitions()),
 		HiddenTopics: s.GetHiddenTopics(),
-		Dropped: queueDropsFrom(s.GetDropped()), UnusableDueTimes: s.GetUnusableDueTimes(), DeletedTopics: s.GetDeletedTopics(),
+		Dropped:      queueDropsFrom(s.GetDropped()), UnusableDueTimes: s.GetUnusableDueTimes(), DeletedTopics: s.GetDeletedTopics(),
 	}
 	if s != nil {
 		out.DeadLetters = s.DeadLetters

@@ -109,7 +109,8 @@ func TestFiguresAreTrue(t *testing.T) {
 		load.round()
 		round.loadEnd = time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-		_ = harness.Poll(ctx, func(context.Context) error { //nolint:contextcheck // each request has its own timeout
+		//nolint:contextcheck // each request has its own timeout
+		_ = harness.Poll(ctx, func(context.Context) error {
 			load.scrape()
 			round.scraped.inner.to = time.Now()
 			round.scraped.outer.to = waitScraped()

@@ -46,7 +46,7 @@ func MetricsHandler(gatherer prometheus.Gatherer, logger *slog.Logger) http.Hand
 	}
 	text, protobuf := without(histogram.NativeSuffix), without(histogram.SquaresSuffix)
 	return newScrapeLimiter(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if expfmt.NegotiateIncludingOpenMetrics(r.Header).FormatType() == expfmt.TypeProtoDelim {
+		if expfmt.NegotiateAccept(r.Header, expfmt.DefaultOpenMetricsAcceptedFormats()...).FormatType() == expfmt.TypeProtoDelim {
 			protobuf.ServeHTTP(w, r)
 			return
 		}

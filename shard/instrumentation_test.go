@@ -79,8 +79,8 @@ func TestInstrumentationAllocatesNothing(t *testing.T) {
 	one, many := newAppendInstrumentation(t, 1), newAppendInstrumentation(t, 16)
 	require.Zero(t, testing.AllocsPerRun(1000, func() { one.instrument(ctx) }))
 	require.LessOrEqual(t, testing.AllocsPerRun(1000, func() { many.instrument(ctx) }), 1.0, "an append with many batches may allocate once")
-	require.EqualValues(t, 1001*240, one.metrics.seriesFor("orders").sizes.Sum())
-	require.EqualValues(t, 1001*16*240, many.metrics.seriesFor("orders").sizes.Sum())
+	require.InDelta(t, 1001*240, one.metrics.seriesFor("orders").sizes.Sum(), 0)
+	require.InDelta(t, 1001*16*240, many.metrics.seriesFor("orders").sizes.Sum(), 0)
 }
 
 // A write to a topic that is deleted or not yet known leaves no series after the next SyncTopics.
@@ -122,7 +122,7 @@ func TestSyncTopicsKeepsConcurrentlyCreatedTopic(t *testing.T) {
 	})
 	wg.Wait()
 	m.SyncTopics(viewOf(t, "orders", "new"))
-	require.EqualValues(t, 1, m.seriesFor("new").sizes.Sum())
+	require.InDelta(t, 1, m.seriesFor("new").sizes.Sum(), 0)
 }
 
 // BenchmarkInstrumentation measures the leader's instrumentation cost per batch, for appends of one batch and of many.

@@ -29,7 +29,7 @@ func TestFilteredTopicsShareSeries(t *testing.T) {
 	}
 	m.SyncTopics(view)
 	m.ForgetPartitions(view)
-	require.EqualValues(t, 8, m.seriesFor("a").sizes.Sum())
+	require.InDelta(t, 8, m.seriesFor("a").sizes.Sum(), 0)
 	require.Equal(t, segmentCounts{2, 2}, m.segments.get(otherPartitions))
 	for name, want := range map[string]int{"streamhouse_producer_records_total": 2, "streamhouse_producer_latency_seconds": 2, "streamhouse_segment_writes_total": 1} {
 		got, err := testutil.GatherAndCount(reg, name)

@@ -79,8 +79,8 @@ func (p *Plan) Restrict(partition int32) bool {
 	return true
 }
 
-// CheckReaches returns an error if a plan for an offset stops at the end of a partition. Such an offset is more likely a
-// mistake than a wish to skip the whole backlog.
+// CheckReaches returns an error if a plan for an offset stops at the end of a partition. Such an offset is more likely
+// a mistake than a wish to skip the whole backlog.
 func (p *Plan) CheckReaches(offset int64) error {
 	for _, m := range p.Moves {
 		if m.To < offset {

@@ -316,7 +316,9 @@ func (c *Cluster) topicLocked(name string) (*topic, error) {
 }
 
 // GetClusterStatus reports one shard and the nodes n1 and n2, reflecting any cordon, drain or decommission.
-func (n *Node) GetClusterStatus(_ context.Context, r *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
+func (n *Node) GetClusterStatus(
+	_ context.Context, r *streamhousev1.GetClusterStatusRequest,
+) (*streamhousev1.GetClusterStatusResponse, error) {
 	if err := n.beginRequestAndLock("GetClusterStatus"); err != nil {
 		return nil, err
 	}

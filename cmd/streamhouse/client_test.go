@@ -172,11 +172,11 @@ func TestIncompleteListOfClientsIsNotEmpty(t *testing.T) {
 		}
 	}
 	s.serveClients(`total: 9 clients {name: "a"}`)
-	s.requireNotes(exitOK, "client list --limit 1", "the list has 1 of 9 clients; raise --limit or add a filter")
+	s.requireNotes("client list --limit 1", "the list has 1 of 9 clients; raise --limit or add a filter")
 	require.Equal(t, exitFailed, s.line("client list").code, "the user has not chosen the limit")
 	s.serveClients(`total: 9 missing_nodes: "n2" clients {name: "a"}`)
 	const missing = "the clients of node n2 are missing (no response, removed, or an older release)"
-	s.requireNotes(exitOK, "topic describe orders", missing,
+	s.requireNotes("topic describe orders", missing,
 		"only 1 of the topic's 9 clients are shown; see streamhouse client list --topic orders")
 }
 

@@ -114,8 +114,8 @@ func socketPath(addr string) (string, bool) {
 	return strings.TrimPrefix(path, "//"), ok && portErr != nil
 }
 
-// withClient connects to the cluster, applies the command's rules and runs fn. If fn fails because a name on the command
-// line does not exist, the error gets a hint.
+// withClient connects to the cluster, applies the command's rules and runs fn. If fn fails because a name on the
+// command line does not exist, the error gets a hint.
 func (c *connection) withClient(ctx context.Context, a *app, requestTimeout time.Duration, fn func(*client.Client) error) error {
 	cl, err := c.openWithTimeout(a, requestTimeout)
 	if err != nil {

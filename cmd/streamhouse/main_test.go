@@ -113,7 +113,8 @@ func (s *shell) run(stdin string, args ...string) result {
 	s.t.Helper()
 	var out, stderr bytes.Buffer
 	code := s.execute(s.t.Context(), args, strings.NewReader(stdin), &out, &stderr)
-	// The shell sets the address in the environment, so every change names the cluster, which the tests of the rules cover.
+	// The shell sets the address in the environment, so every change names the cluster, which the tests of the rules
+	// cover.
 	if cmd, _, err := (&app{}).rootCommand().Find(args); err == nil && s.node != nil && s.flags == nil {
 		if r, _ := ruleOf(cmd); r.effect == changes {
 			return result{code, out.String(), strings.Replace(stderr.String(), s.clusterLine(), "", 1)}

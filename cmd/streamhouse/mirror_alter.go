@@ -104,7 +104,7 @@ func (a *app) alterMirror(ctx context.Context, admin *client.Admin, f *mirrorCha
 		return err
 	}
 	if change.DeleteTopics || change.AcceptRemovals {
-		err := a.confirmMirrorChange(ctx, admin, f, "this change can delete data that the source no longer has", func() (*output.Rows, error) {
+		err := a.confirmMirrorChange(ctx, f, "this change can delete data that the source no longer has", func() (*output.Rows, error) {
 			plan, err := admin.AlterMirror(ctx, name, dryRun)
 			rows := a.newTable("EFFECT")
 			for _, topic := range plan.DeletedTopics {

@@ -50,7 +50,7 @@ func (a *app) nameSource(ctx context.Context, admin *client.Admin, name string) 
 // confirmMirrorChange asks the user to confirm a change that loses records. preview makes a dry run, and returns what
 // the user should see first.
 func (a *app) confirmMirrorChange(
-	ctx context.Context, admin *client.Admin, f *mirrorChangeFlags, warning string, preview func() (*output.Rows, error),
+	ctx context.Context, f *mirrorChangeFlags, warning string, preview func() (*output.Rows, error),
 ) error {
 	ask := !f.yes && !f.DryRun
 	if ask && !output.IsTerminal(a.stdin) {
@@ -177,7 +177,7 @@ func (a *app) confirmSkip(ctx context.Context, admin *client.Admin, f *mirrorCha
 		return err
 	}
 	const warning = "--skip permanently loses the records at the skipped offsets if the source is only slow"
-	return a.confirmMirrorChange(ctx, admin, f, warning, func() (*output.Rows, error) { return a.mirrorNoticesTable(plan.Notices), nil })
+	return a.confirmMirrorChange(ctx, f, warning, func() (*output.Rows, error) { return a.mirrorNoticesTable(plan.Notices), nil })
 }
 
 func (a *app) mirrorReset() *cobra.Command {
@@ -198,7 +198,7 @@ The command asks for confirmation on a terminal, and otherwise requires --yes.`,
 		if len(f.Topics) == 0 {
 			return client.MirrorChange{}, usagef("--topics is required; '.*' selects all topics")
 		}
-		err := a.confirmMirrorChange(ctx, admin, &f, "a reset deletes the copied records, even those that the source no longer has", func() (*output.Rows, error) {
+		err := a.confirmMirrorChange(ctx, &f, "a reset deletes the copied records, even those that the source no longer has", func() (*output.Rows, error) {
 			plan, err := admin.ResetMirror(ctx, name, client.MirrorScope{Topics: f.Topics, DryRun: true})
 			return a.topicsToDelete(mirrorTopicNames(plan.Topics)), err
 		})
@@ -238,7 +238,7 @@ It then asks for confirmation on a terminal, and otherwise requires --yes.`,
 
 func (a *app) deleteMirror(ctx context.Context, admin *client.Admin, f *mirrorChangeFlags, name string, deleteTopics bool) error {
 	if deleteTopics {
-		err := a.confirmMirrorChange(ctx, admin, f, "--delete-topics deletes the topics that are not promoted, with all their records", func() (*output.Rows, error) {
+		err := a.confirmMirrorChange(ctx, f, "--delete-topics deletes the topics that are not promoted, with all their records", func() (*output.Rows, error) {
 			topics, err := admin.DeleteMirror(ctx, name, client.MirrorDeletion{DeleteTopics: true, DryRun: true})
 			return a.topicsToDelete(topics), err
 		})

@@ -142,7 +142,7 @@ func totalProgress(topics []client.MirrorTopic) (total client.MirrorProgress) {
 }
 
 func (a *app) forcePromotion(ctx context.Context, admin *client.Admin, f *mirrorChangeFlags, name string) error {
-	err := a.confirmMirrorChange(ctx, admin, f, "--force permanently loses the records that were not copied yet", func() (*output.Rows, error) {
+	err := a.confirmMirrorChange(ctx, f, "--force permanently loses the records that were not copied yet", func() (*output.Rows, error) {
 		plan, err := admin.PromoteMirror(ctx, name, client.Promotion{MirrorScope: client.MirrorScope{Topics: f.Topics, DryRun: true}, Force: true})
 		for _, n := range mirrorGaps(plan.Notices, nil) {
 			a.logf("incomplete: %s", mirrorNoticeText(n))

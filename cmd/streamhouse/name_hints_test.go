@@ -42,11 +42,11 @@ func (s *shell) requireHints(lines map[string]string) {
 	}
 }
 
-// requireNotes runs a command line, and requires its exit code and its notes.
-func (s *shell) requireNotes(code int, line string, want ...string) {
+// requireNotes runs a command line, and requires it to succeed with the given notes.
+func (s *shell) requireNotes(line string, want ...string) {
 	s.t.Helper()
 	r := s.run("", strings.Fields(line)...)
-	require.Equal(s.t, code, r.code, "%s: %s", line, r.stderr)
+	require.Equal(s.t, exitOK, r.code, "%s: %s", line, r.stderr)
 	require.NotContains(s.t, r.stdout, "note:", line)
 	var notes []string
 	for text := range strings.Lines(r.stderr) {
@@ -142,7 +142,7 @@ func TestMisspelledGroupsAreRejected(t *testing.T) {
 		{"consume invoices --group payroll"},
 		{"queue alter mailer --remove-topic invoices-eu", `topic "invoices-eu" is not a topic of queue mailer`},
 	} {
-		s.requireNotes(exitOK, step[0], step[1:]...)
+		s.requireNotes(step[0], step[1:]...)
 	}
 	s.requireHints(map[string]string{"queue alter mailer --remove-topic invoces": "did you mean invoices?"})
 }
@@ -168,7 +168,7 @@ func TestMisspelledNamesInRulesAreRejected(t *testing.T) {
 		{"schema config :.staging:"},
 		{"schema mode payments-value", `subject "payments-value" does not exist`},
 	} {
-		s.requireNotes(exitOK, step[0], step[1:]...)
+		s.requireNotes(step[0], step[1:]...)
 	}
 	state := func() string { return s.ok("", "acl", "list") + s.ok("", "quota", "list") + s.schema("list") }
 	before := state()
@@ -204,8 +204,8 @@ func TestHintsOmitWhatTheCallerMayNotDescribe(t *testing.T) {
 	}
 	s.before.Store(&denied)
 	s.requireHints(map[string]string{"txn list --topic public-price": "did you mean public-prices?", "txn list --topic secret-plan": ""})
-	s.requireNotes(exitOK, "acl add --user root --operation read --topic secret-plans,secret-plant,public-prices --new")
-	s.requireNotes(exitOK, "acl add --user root --operation read --topic hidden")
+	s.requireNotes("acl add --user root --operation read --topic secret-plans,secret-plant,public-prices --new")
+	s.requireNotes("acl add --user root --operation read --topic hidden")
 	s.requireTypo("acl add --user root --operation read --topic public-price", "public-prices")
 }
 
@@ -221,8 +221,8 @@ func TestFailedLookupsChangeNothing(t *testing.T) {
 	}
 	s.before.Store(&fail)
 	s.requireHints(map[string]string{"topic describe invoces": ""})
-	s.requireNotes(exitOK, "group reset payrol --topic invoices --to end --execute")
-	s.requireNotes(exitOK, "acl add --user biling --operation read --group audit --topic invoces", `topic "invoces" does not exist`)
+	s.requireNotes("group reset payrol --topic invoices --to end --execute")
+	s.requireNotes("acl add --user biling --operation read --group audit --topic invoces", `topic "invoces" does not exist`)
 }
 
 // The clock is virtual, so the duration is exact.
@@ -237,7 +237,7 @@ func TestUnavailableLookupLeavesTimeForTheCommand(t *testing.T) {
 		}
 		for timeout, limit := range map[string]time.Duration{"1m": lookupTimeout, "1s": time.Second / 4} {
 			start := time.Now()
-			s.requireNotes(exitOK, "group reset g"+timeout+" --topic invoices --to end --execute --timeout "+timeout)
+			s.requireNotes("group reset g" + timeout + " --topic invoices --to end --execute --timeout " + timeout)
 			require.LessOrEqual(t, time.Since(start), limit)
 			require.Zero(t, s.cluster.Offset("g"+timeout, "invoices", 0))
 		}

@@ -1,7 +1,7 @@
 package main
 
-// Some commands accept a name that does not exist, because that can be intended. A typo must not succeed, though, so they
-// reject such a name if it resembles one that exists.
+// Some commands accept a name that does not exist, because that can be intended. A typo must not succeed, though, so
+// they reject such a name if it resembles one that exists.
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/spelling"
 )
 
-// checkUnknownNames returns an error if a name that need not exist is a likely typo. It prints a note for any other name
-// that does not exist. With --new, it does neither.
+// checkUnknownNames returns an error if a name that need not exist is a likely typo. It prints a note for any other
+// name that does not exist. With --new, it does neither.
 func (a *app) checkUnknownNames(ctx context.Context, admin *client.Admin) error {
 	if a.rule.unknown == nil || a.isSet("new") {
 		return nil
@@ -77,8 +77,8 @@ func withRelatedKinds(kind *nameKind) []*nameKind {
 	return []*nameKind{kind}
 }
 
-// establishedNames returns the literal names that ACLs and quotas already have, like that of a certificate or of a topic
-// that will be created later. Only the commands for ACLs and quotas have the permission to list them.
+// establishedNames returns the literal names that ACLs and quotas already have, like that of a certificate or of a
+// topic that will be created later. Only the commands for ACLs and quotas have the permission to list them.
 func (a *app) establishedNames(ctx context.Context, admin *client.Admin) (names []typedName) {
 	if !slices.Contains(a.rule.unknown, userKind) {
 		return nil
@@ -103,8 +103,8 @@ func (a *app) establishedNames(ctx context.Context, admin *client.Admin) (names 
 // mayBeHidden is the fact about a name that the caller's ACLs may hide.
 const mayBeHidden = "is not among those that you may describe"
 
-// absence says in which sense a name is unknown. It returns "" if the name exists or cannot be checked. mayLackPermission
-// is false if the command needs a permission on the resource that implies describe.
+// absence says in which sense a name is unknown. It returns "" if the name exists or cannot be checked.
+// mayLackPermission is false if the command needs a permission on the resource that implies describe.
 func (l *nameLookup) absence(ctx context.Context, n typedName, mayLackPermission bool) string {
 	hidden := mayLackPermission && n.kind.describe != nil && l.isRestricted(ctx)
 	for _, kind := range withRelatedKinds(n.kind) {

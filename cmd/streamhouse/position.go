@@ -17,8 +17,8 @@ func (a *app) parsePosition(flag, text string) (client.Position, error) {
 	return a.parseEnd(flag, text, client.LogStart)
 }
 
-// parseEnd is like parsePosition for the end of a range. A time of day usually means the most recent such time. At noon,
-// that would reverse the range from 09:00 to 17:00, so the end is then today.
+// parseEnd is like parsePosition for the end of a range. A time of day usually means the most recent such time. At
+// noon, that would reverse the range from 09:00 to 17:00, so the end is then today.
 func (a *app) parseEnd(flag, text string, start client.Position) (client.Position, error) {
 	now := time.Now()
 	at, err := client.ParsePosition(text, now)

@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 func TestTimesAreShownAsResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		day := time.Date(2000, 1, 10, 0, 0, 0, 0, time.Local)
-		time.Sleep(time.Until(day.Add(12 * time.Hour)))
+		require.NoError(t, pause.For(t.Context(), time.Until(day.Add(12*time.Hour))))
 		hour := func(n time.Duration) client.Position { return client.AtTime(day.Add(n * time.Hour)) }
 		for _, c := range []struct {
 			start client.Position

@@ -16,8 +16,8 @@ import (
 
 const hiddenLoss = "drops an unknown number of jobs in topics that you may not describe"
 
-// checkQueueLosses shows which jobs a change can lose, and returns an error unless the command line confirms that. A nil
-// change is the deletion of the queue.
+// checkQueueLosses shows which jobs a change can lose, and returns an error unless the command line confirms that. A
+// nil change is the deletion of the queue.
 func (a *app) checkQueueLosses(ctx context.Context, admin *client.Admin, name string, change *client.QueueChange) error {
 	if change != nil && len(change.RemoveTopics) == 0 && !turnsOff(change, groupconfig.BacklogRetain) &&
 		!turnsOff(change, groupconfig.DeadLetterRetain) {
@@ -68,13 +68,15 @@ func (a *app) lossesOfChange(q client.Queue, change *client.QueueChange) (losses
 		a.logf("note: topic %q is not a topic of queue %s", topic, groupNameText(q.Name))
 	}
 	ends := func(config string) bool {
-		return turnsOff(change, config) && slices.ContainsFunc(q.Configs, func(c client.QueueConfig) bool { return c.Name == config && c.Value == "true" })
+		return turnsOff(change, config) &&
+			slices.ContainsFunc(q.Configs, func(c client.QueueConfig) bool { return c.Name == config && c.Value == "true" })
 	}
 	losses = jobLoss(q, change.RemoveTopics, "drops")
 	if ends(groupconfig.BacklogRetain) {
 		losses = append(losses, jobLoss(q, q.Topics, "lets retention delete up to")...)
 	}
-	if ends(groupconfig.DeadLetterRetain) || slices.ContainsFunc(change.RemoveTopics, func(t string) bool { return slices.Contains(known, t) }) {
+	removes := slices.ContainsFunc(change.RemoveTopics, func(t string) bool { return slices.Contains(known, t) })
+	if removes || ends(groupconfig.DeadLetterRetain) {
 		losses = append(losses, letterLoss(q, "up to ")...) // The queue does not count its letters by topic.
 	}
 	return losses, nil

@@ -4,10 +4,10 @@ package main
 //
 //  1. A command that knows that its result is wrong or incomplete fails. It changes nothing if it can tell in advance.
 //     Otherwise it calls incomplete, and still prints what it has.
-//  2. A command that irreversibly loses records, jobs or offsets first shows what it would lose, and needs a confirmation.
-//     If that depends on the state of the cluster, it calls requireConfirmation.
-//  3. A command acts on the cluster, the names and the time that the user meant, and shows how it resolved them. withClient
-//     calls applyRules for the first two, and parsePosition shows a time.
+//  2. A command that irreversibly loses records, jobs or offsets first shows what it would lose, and needs a
+//     confirmation. If that depends on the state of the cluster, it calls requireConfirmation.
+//  3. A command acts on the cluster, the names and the time that the user meant, and shows how it resolved them.
+//     withClient calls applyRules for the first two, and parsePosition shows a time.
 //
 // A command without a row in the table does not run.
 

@@ -334,7 +334,9 @@ gets the policy after the upgrade does not need the flag.`,
 }
 
 // deleteCommand sets up cmd to delete the resource that its argument names, and returns cmd.
-func (a *app) deleteCommand(remove func(*client.Admin, context.Context, string) error, executeHelp string, cmd *cobra.Command) *cobra.Command {
+func (a *app) deleteCommand(
+	remove func(*client.Admin, context.Context, string) error, executeHelp string, cmd *cobra.Command,
+) *cobra.Command {
 	var c connection
 	cmd.Flags().Bool("execute", false, executeHelp)
 	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {

@@ -75,8 +75,8 @@ requires --yes. The prompt names the clients that have recently written or read 
 	return c.withFlags(cmd)
 }
 
-// checkRestorable returns an error if the cluster could not undo a deletion, unless the command line confirms that. Only a
-// caller who may list the trash can know.
+// checkRestorable returns an error if the cluster could not undo a deletion, unless the command line confirms that.
+// Only a caller who may list the trash can know.
 func (a *app) checkRestorable(ctx context.Context, admin *client.Admin, what string) error {
 	l := &nameLookup{admin: admin}
 	if a.confirmed() || l.isRestricted(ctx) {

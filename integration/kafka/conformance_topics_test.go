@@ -43,8 +43,12 @@ func topicConfigValueExchanges() []exchange {
 		)
 	}
 	for _, config := range [][]string{
-		{"retention.ms", "-2"}, {"max.message.bytes", "2147483648"}, {"cleanup.policy", "delete,"},
-		{"delete.retention.ms", "-1"}, {"segment.ms", "0"}, {"min.cleanable.dirty.ratio", "50"},
+		{"retention.ms", "-2"},
+		{"max.message.bytes", "2147483648"},
+		{"cleanup.policy", "delete,"},
+		{"delete.retention.ms", "-1"},
+		{"segment.ms", "0"},
+		{"min.cleanable.dirty.ratio", "50"},
 		{"min.compaction.lag.ms", "2", "max.compaction.lag.ms", "1"},
 	} {
 		all = append(all, exchange{name: "create with an invalid " + config[0], req: createTopic("-invalid", 1, config...)})

@@ -7,8 +7,8 @@ import (
 )
 
 // Misspelled returns the known names of which typed is probably a misspelling. It is stricter than Closest, because its
-// result rejects a name instead of adding a hint to an error. Names that people derive from each other on purpose do not
-// count, such as billing-v2 from billing, worker2 from worker1, or orders-eu from orders-us.
+// result rejects a name instead of adding a hint to an error. Names that people derive from each other on purpose do
+// not count, such as billing-v2 from billing, worker2 from worker1, or orders-eu from orders-us.
 func Misspelled(typed string, known []string) (meant []string) {
 	typedWords := words(typed)
 	for _, name := range known {

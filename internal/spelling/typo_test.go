@@ -12,7 +12,7 @@ func TestMisspelled(t *testing.T) {
 	for typed, want := range map[string]string{
 		"payrol": "payroll", "Payroll": "payroll", "pyaroll": "payroll", "salarys": "salaries", "order-value": "orders-value",
 		"orders_value": "orders-value", "ordersvalue": "orders-value", "orders-vaule": "orders-value", "mial": "mail",
-		"wroker1": "worker1", "shop.v2.cart": "shop.v2.carts", "billing ": "billing",
+		"wroker1": "worker1", "shop.v2.cart": "shop.v2.carts", "billing.": "billing",
 
 		"payroll": "", "billing-v2": "", "billing2": "", "billing-b": "", "worker2": "", "app-b": "", "orders-us": "", "orders-key": "",
 		"region-west": "", "shop.v3.carts": "", "audit": "", "x": "", "": "",

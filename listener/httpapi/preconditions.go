@@ -98,7 +98,7 @@ func withPreconditions(ctx context.Context, routeID string, r *http.Request, inp
 			id = strings.ToLower(id) // Some tools print a UUID in upper case.
 		}
 		if id != "" {
-			ctx = precondition.With(ctx, g.kind, g.name(r, input), id)
+			ctx = precondition.With(ctx, g.kind, g.name(r, input), id) //nolint:fatcontext // a route has at most a few guards
 		}
 	}
 	return ctx

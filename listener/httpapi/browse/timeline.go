@@ -16,7 +16,8 @@ import (
 const (
 	// minHorizonRecords keeps a single large record from deciding alone.
 	minHorizonRecords = 3
-	// minChunkStamps is how many stamps a timeline collects before it reduces them to levels, unless two horizons are more.
+	// minChunkStamps is how many stamps a timeline collects before it reduces them to levels, unless two horizons are
+	// more.
 	minChunkStamps = 1024
 )
 

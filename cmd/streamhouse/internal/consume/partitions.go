@@ -206,8 +206,8 @@ func (r *session) checkStart(p int32) error {
 	}
 }
 
-// checkOrder returns an error if --from is after --until in some partition, and before it in none. Positions of different
-// kinds can only be compared once they are resolved.
+// checkOrder returns an error if --from is after --until in some partition, and before it in none. Positions of
+// different kinds can only be compared once they are resolved.
 func (r *session) checkOrder(starts map[int32]int64) error {
 	reversed := false
 	for p, start := range starts {
