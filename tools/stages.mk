@@ -5,7 +5,7 @@
 # Stages never overlap. A compiler or the race detector beside a real cluster starves its nodes, and the test then fails
 # without a bug. The stages that need the CPU come first, because they report the most common mistakes soonest.
 LONG_STAGES := test-race:30m:2m simulate-briefly:15m:2m integration:45m:12m kafka:40m:4m combined:15m:90s sick-node-briefly:15m:1m \
-	dashboards-and-browser:25m:3m container:15m:1m
+	dashboards-and-browser:25m:8m container:15m:1m
 CI_STAGES   := test:20m:3m verify:15m:1m lint:30m:1m $(LONG_STAGES)
 
 NIGHTLY_STAGES := packages:20m chart:30m nightly-compose:20m nightly-testcontainers:30m \
