@@ -6,5 +6,5 @@
 //   - The name with SquaresSuffix counts the squares of the observations. It gives the standard deviation, which
 //     narrows down the estimate from the classic buckets.
 //
-// ADR 81 explains the design.
+// ADR 77 explains the design.
 package histogram
