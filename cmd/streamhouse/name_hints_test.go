@@ -147,6 +147,14 @@ func TestMisspelledGroupsAreRejected(t *testing.T) {
 	s.requireHints(map[string]string{"queue alter mailer --remove-topic invoces": "did you mean invoices?"})
 }
 
+func TestProduceDoesNotCreateAMisspelledTopic(t *testing.T) {
+	s := newShell(t, "invoices")
+	s.requireTypo("produce invoces --create 1", "invoices")
+	require.Equal(t, "invoices\n", s.ok("", "topic", "list", "-o", "value"))
+	s.requireNotes("produce invoices-copy --create 1")
+	s.requireNotes("produce invoces --create 1 --new")
+}
+
 func TestMisspelledNamesInRulesAreRejected(t *testing.T) {
 	s := newRegistryShell(t)
 	s.addPayroll()

@@ -19,21 +19,21 @@ import (
 // checkUnknownNames returns an error if a name that need not exist is a likely typo. It prints a note for any other
 // name that does not exist. With --new, it does neither.
 func (a *app) checkUnknownNames(ctx context.Context, admin *client.Admin) error {
-	if a.rule.unknown == nil || a.isSet("new") {
+	if a.rule.unknown == nil || a.isSet("new") || a.rule.creates != nil && !a.rule.creates(a.command) {
 		return nil
 	}
 	var errs []error
 	a.lookUpNames(ctx, admin, func(ctx context.Context, l *nameLookup) {
 		established := sync.OnceValue(func() []typedName { return a.establishedNames(ctx, admin) })
 		for _, n := range a.namesThatNeedNotExist() {
-			// The permission for a group's offsets implies describe, but that for an ACL or a schema does not.
-			fact := l.absence(ctx, n, len(a.rule.unknown) > 1 || n.kind != groupKind)
+			// The permission to use a group or a topic implies describe, but that for an ACL or a schema does not.
+			fact := l.absence(ctx, n, len(a.rule.unknown) > 1 || n.kind == subjectKind)
 			if fact == "" || slices.Contains(established(), n) || l.isSubjectOfATopic(ctx, n) {
 				continue
 			}
 			if meant := suggest(n.name, spelling.Misspelled(n.name, a.candidates(ctx, l, n.kind, established()))); meant != "" {
 				errs = append(errs, fmt.Errorf("%s %q %s; if you mean that name, add --new\ndid you mean %s?", n.kind.noun, n.name, fact, meant))
-			} else if fact != mayBeHidden && a.command.Name() != "register" { // A first version is the normal case.
+			} else if fact != mayBeHidden && a.rule.creates == nil {
 				a.logf("note: %s %q %s", n.kind.noun, n.name, fact)
 			}
 		}

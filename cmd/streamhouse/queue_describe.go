@@ -355,7 +355,11 @@ DUE is when a delayed record can be delivered, or when a lock expires.`,
 		}
 		if len(records) > int(limit) {
 			records = records[:limit]
-			defer a.logf("there are more %s records; raise --max to see them", cmp.Or(filter.State, "unsettled"))
+			report := a.incomplete
+			if cmd.Flags().Changed("max") {
+				report = a.logf
+			}
+			defer report("there are more %s records; raise --max to see them", cmp.Or(filter.State, "unsettled"))
 		}
 		list, values := []unsettledJSON{}, []string(nil)
 		rows := a.newTable("TOPIC", "PARTITION", "OFFSET", "STATE", "DELIVERIES", "DUE", "HOLDER")

@@ -67,3 +67,14 @@ func TestQueueWithHiddenTopicsIsNotEmpty(t *testing.T) {
 	}
 	require.NotContains(t, s.ok("", "queue", "list", "--partial"), " 0 ")
 }
+
+func TestListOfUnsettledRecordsIsCutOnlyOnRequest(t *testing.T) {
+	s := newShell(t, "t")
+	s.okLines("queue create q --topic t")
+	s.ok(strings.Repeat("job\n", 101), "produce", "t")
+	s.okLines("queue receive q -n 101 --release")
+	r := s.run("", "queue", "unsettled", "q", "-o", "value")
+	require.Equal(t, exitFailed, r.code, r.stderr)
+	require.Equal(t, 100, strings.Count(r.stdout, "\n"))
+	s.okLines("queue unsettled q --max 100", "queue unsettled q --partial")
+}

@@ -48,6 +48,8 @@ type rule struct {
 	partial string
 	// unknown lists the kinds of names that need not exist. The command gets the flag --new; see checkUnknownNames.
 	unknown []*nameKind
+	// creates is set if such a name is the normal case, which needs no note. It reports whether a command line allows one.
+	creates func(*cobra.Command) bool
 }
 
 // effectOf returns the effect of the command line that cmd has parsed.
@@ -57,6 +59,8 @@ func (r rule) effectOf(cmd *cobra.Command) effect {
 	}
 	return r.effect
 }
+
+func always(*cobra.Command) bool { return true }
 
 func withArgument(cmd *cobra.Command) bool { return cmd.Flags().NArg() > 0 }
 
@@ -147,7 +151,10 @@ var rules = map[string]rule{
 	"partition pin":    {effect: changes},
 	"partition unpin":  {effect: changes},
 
-	"produce": {effect: changes, partial: "accept an export that is incomplete, filtered or reordered, and an empty input"},
+	"produce": {
+		effect: changes, unknown: []*nameKind{topicKind}, creates: withAnyFlag("create"),
+		partial: "accept an export that is incomplete, filtered or reordered, and an empty input",
+	},
 
 	"profile alter":  {},
 	"profile create": {},
@@ -164,7 +171,7 @@ var rules = map[string]rule{
 	"queue receive":   {effect: changes},
 	"queue redrive":   {effect: destroys, confirm: "skip-undeliverable"},
 	"queue reset":     {effect: destroys, confirm: "execute"},
-	"queue unsettled": {},
+	"queue unsettled": {partial: "succeed although the default of --max has cut the list"},
 
 	"quota list": {},
 	"quota set":  {effect: changes, unknown: usersOnly},
@@ -179,7 +186,7 @@ var rules = map[string]rule{
 	"schema import":   {effect: changes},
 	"schema list":     {},
 	"schema mode":     {effect: changes, when: withAnyFlag("set", "reset"), unknown: subjectsOnly},
-	"schema register": {effect: changes, unknown: subjectsOnly},
+	"schema register": {effect: changes, unknown: subjectsOnly, creates: always},
 
 	"segment inspect": {},
 
