@@ -38,6 +38,8 @@ func isTypo(x, y []string) bool {
 		return true
 	case length <= 2 || a == "" || b == "" || digits(a) != digits(b):
 		return false
+	case length-min(len(a), len(b)) == 2 && (strings.HasSuffix(a, b) || strings.HasSuffix(b, a)): // as in unpaid and paid
+		return false
 	case len(a) == 3 && len(b) == 3: // Many such words are one letter apart, like bar and baz.
 		return isTransposition(a, b)
 	case length < 6:

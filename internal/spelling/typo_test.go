@@ -15,7 +15,7 @@ func TestMisspelled(t *testing.T) {
 		"app-bra": "app-bar", "wroker1": "worker1", "shop.v2.cart": "shop.v2.carts", "billing.": "billing",
 
 		"payroll": "", "billing-v2": "", "billing2": "", "billing-b": "", "worker2": "", "app-b": "", "orders-us": "", "orders-key": "",
-		"app-baz": "", "region-west": "", "shop.v3.carts": "", "audit": "", "x": "", "": "",
+		"app-baz": "", "rebilling": "", "region-west": "", "shop.v3.carts": "", "audit": "", "x": "", "": "",
 	} {
 		require.Equal(t, want, strings.Join(Misspelled(typed, known), " "), typed)
 	}
