@@ -50,7 +50,7 @@ func (a *Queues) ListQueues(ctx context.Context, r *streamhousev1.ListQueuesRequ
 		return nil, err
 	}
 	view, _ := a.locator.CurrentView(ctx)
-	res, filter := &streamhousev1.ListQueuesResponse{}, strings.ToLower(r.GetFilter())
+	res, filter := &streamhousev1.ListQueuesResponse{Outdated: a.locator.Outdated()}, strings.ToLower(r.GetFilter())
 	var keys []share.Key
 	byName := make(map[string]*streamhousev1.QueueSummary)
 	for g := range view.ShareGroups(from) {

@@ -28,8 +28,8 @@ type Admin struct{ c *Client }
 // NewAdmin returns an Admin that sends its requests through c.
 func NewAdmin(c *Client) *Admin { return &Admin{c} }
 
-// Outdated reports whether the client's latest description of topics, moves, mirrors or the cluster was marked as
-// outdated. It is meant for a caller that sends one request at a time.
+// Outdated reports whether the client's latest description of topics, queues, moves, mirrors or the cluster was marked
+// as outdated. It is meant for a caller that sends one request at a time.
 func (a *Admin) Outdated() bool { return a.c.outdated.Load() }
 
 // Topic describes a topic and its partitions.

@@ -115,6 +115,11 @@ func (o *operatorTest) testCommands(t *testing.T) {
 	o.prometheus.WaitValue(scrapeTimeout, `round(100000 * sum(streamhouse_transaction_limit_usage_ratio{limit="open_parts"}))`, 4)
 	o.prometheus.WaitValue(scrapeTimeout, "max(streamhouse_transaction_overdue_seconds)", 0)
 
+	export, complaint, code := runCLI(callContext(t), t, n, "consume", "orders", "--export", "--timeout", "12s")
+	require.Equal(t, 1, code, complaint)
+	require.Contains(t, complaint, "the records after the open transaction of ")
+	require.NotContains(t, export, `"more":false`)
+
 	_, preview, code := runCLI(callContext(t), t, n, "txn", "abort", stuck)
 	require.Equal(t, 2, code)
 	require.Regexp(t, `(?s)is open, .* it writes to orders .*--yes`, preview)
@@ -130,6 +135,7 @@ func (o *operatorTest) testCommands(t *testing.T) {
 	_, err = o.admin.DescribeTransaction(callContext(t), "missing")
 	require.ErrorIs(t, err, client.ErrTransactionNotFound)
 	o.waitFinished(t)
+	require.Contains(t, o.cli(t, n, "consume", "orders", "--export"), `"more":false`)
 	require.Regexp(t, `\nnewer +committed .*\nteam/\S+ +aborted `, o.cli(t, n, "txn", "list", "--all"))
 	require.NotContains(t, o.cli(t, n, "topic", "describe", "orders"), "BLOCKED BY")
 }

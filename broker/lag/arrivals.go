@@ -15,6 +15,8 @@ type arrivals struct {
 	from    int64
 	// firstMs is when a refresh first saw a later record, or 0.
 	firstMs int64
+	// hadMembers is set if the last refresh saw members.
+	hadMembers bool
 }
 
 // Arrived describes the records that have arrived in a partition while a group had no committed offset in it.
@@ -25,13 +27,17 @@ type Arrived struct {
 }
 
 // observe adds a refresh. end is -1 if the partition's leader did not respond.
-func (a *arrivals) observe(at place, end, nowMs int64) {
+func (a *arrivals) observe(at place, members int, end, nowMs int64) {
+	if members > 0 && !a.hadMembers { // A consumer that restarts may start at the end again.
+		*a = arrivals{}
+	}
+	a.hadMembers = members > 0
 	switch {
 	case !at.uncommitted:
 		*a = arrivals{}
 	case end < 0:
 	case !a.started:
-		*a = arrivals{started: true, from: end}
+		a.started, a.from = true, end
 	case end <= max(a.from, at.offset):
 		a.firstMs = 0
 	case a.firstMs == 0:

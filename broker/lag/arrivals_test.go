@@ -72,5 +72,10 @@ func TestDeadConsumerIsStalledInAPartitionWithoutACommit(t *testing.T) {
 		f.wait(120)
 		require.Equal(t, lag.Stalled, f.report(f.t.Context()).Outlook)
 		require.Equal(t, 1, f.count("first_commit_wait_seconds"))
+
+		f.join()
+		f.wait(20)
+		require.Equal(t, lag.NoCommit, f.report(f.t.Context()).Outlook, "the new member may have started at the end")
+		require.Zero(t, f.count("first_commit_wait_seconds"))
 	})
 }

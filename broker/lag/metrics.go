@@ -24,7 +24,7 @@ func (m *Monitor) Collector(limit int) prometheus.Collector {
 }
 
 var firstCommitWaitDesc = prometheus.NewDesc("streamhouse_consumer_first_commit_wait_seconds",
-	"Longest time for which a record has waited in a partition in which the consumer group has members but no committed offset, in seconds. Only records that arrived after the members count. Absent if there is none.",
+	"Longest time for which a record has waited in a partition in which the consumer group has no committed offset, in seconds. Only records that arrived after the group started count. Absent if there is none.",
 	[]string{"topic", "consumer_group"}, nil)
 
 // Describe implements prometheus.Collector.

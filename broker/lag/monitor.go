@@ -192,7 +192,7 @@ func (m *Monitor) refresh(ctx context.Context, groups []group.Positions, periodi
 			continue
 		}
 		it.track.refresh = number
-		it.track.arrivals.observe(it.at, it.end, nowMs)
+		it.track.arrivals.observe(it.at, it.group.Members, it.end, nowMs)
 		if it.track.update(it.partition, it.at, result, nowMs) {
 			if done := m.startReadLocked(it.track, it.at, nowMs); done != nil {
 				reads = append(reads, done)

@@ -152,7 +152,7 @@ func (a *app) aclRemove() *cobra.Command {
 		Use: "remove", Aliases: []string{"rm", "delete"},
 		Short: "Remove ACLs",
 		Long: `Remove the ACLs that "acl add" would add with the same flags. The command fails if none of
-them exists.`,
+them exists. It also fails if one is missing while a wider ACL of the user allows its operation.`,
 		Example: "  streamhouse acl remove --user billing --operation write --topic 'logs-*'",
 		Args:    exactArgs(),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, _ []string) error {
@@ -168,10 +168,46 @@ them exists.`,
 				if removed == 0 {
 					return fmt.Errorf("no matching ACL found; see streamhouse acl list --user %s", shellQuote(acls[0].User))
 				}
+				if removed < len(acls) {
+					a.checkRevoked(ctx, admin, acls)
+				}
 				return a.printResult(c.format, map[string]int{"removed": removed}, "removed %d of %s", removed, output.Count(len(acls), "ACL"))
 			})
 		}),
 	}))
+}
+
+// checkRevoked makes the result incomplete if a user keeps a permission that the removal was meant to revoke.
+func (a *app) checkRevoked(ctx context.Context, admin *client.Admin, removed []client.ACL) {
+	remaining, err := admin.ListACLs(ctx)
+	if err != nil {
+		a.incomplete("some of the ACLs did not exist, and the remaining ones are unknown: %v", err)
+	}
+	for _, wide := range remaining {
+		if slices.ContainsFunc(removed, func(acl client.ACL) bool { return allowsToo(wide, acl) }) {
+			a.incomplete("user %s keeps the ACL that allows %s on %s", wide.User, wide.Operation, aclResource(wide))
+		}
+	}
+}
+
+// allowsToo reports whether an ACL allows what another ACL of the same user would.
+func allowsToo(wide, acl client.ACL) bool {
+	covers := acl.ResourceType == "cluster" || wide.Prefix && strings.HasPrefix(acl.Name, wide.Name) ||
+		!wide.Prefix && (wide.Name == "*" || wide.Name == acl.Name && !acl.Prefix)
+	return !wide.Deny && !acl.Deny && wide.User == acl.User && wide.ResourceType == acl.ResourceType && covers &&
+		(wide.Operation == "all" || wide.Operation == acl.Operation)
+}
+
+// aclResource returns the type and the name or pattern of an ACL's resource.
+func aclResource(acl client.ACL) string {
+	resource := acl.ResourceType
+	if resource != "cluster" {
+		resource += ":" + aclName(acl)
+	}
+	if acl.Prefix {
+		resource += "*"
+	}
+	return resource
 }
 
 func (a *app) aclList() *cobra.Command {
@@ -199,15 +235,9 @@ func (a *app) writeACLs(format output.Format, acls []client.ACL) error {
 	list, rows := []aclJSON{}, a.newTable("USER", "PERMISSION", "OPERATION", "RESOURCE", "HOST")
 	var lines []string
 	for _, acl := range acls {
-		permission, resource := "allow", acl.ResourceType
+		permission, resource := "allow", aclResource(acl)
 		if acl.Deny {
 			permission = "deny"
-		}
-		if resource != "cluster" {
-			resource += ":" + aclName(acl)
-		}
-		if acl.Prefix {
-			resource += "*"
 		}
 		list, lines = append(list, aclJSON(acl)), append(lines, strings.Join([]string{acl.User, permission, acl.Operation, resource, acl.Host}, " "))
 		rows.Add(acl.User, permission, acl.Operation, resource, acl.Host)

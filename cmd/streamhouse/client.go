@@ -53,13 +53,7 @@ func clientFilterFlags(cmd *cobra.Command, filter *client.ClientFilter, sinceDef
 	numberFlag(f, &filter.Limit, "limit", "", 100, "show at most this `number` of clients")
 }
 
-// checkClientFilter rejects an empty filter, which is usually an unset variable and would select every client.
-func checkClientFilter(cmd *cobra.Command, filter client.ClientFilter) error {
-	for _, name := range []string{"user", "host", "group", "topic"} {
-		if f := cmd.Flag(name); f.Changed && f.Value.String() == "" {
-			return usagef("--%s must not be empty", name)
-		}
-	}
+func checkClientFilter(filter client.ClientFilter) error {
 	switch {
 	case filter.Since < 0:
 		return usagef("--since %s: must not be negative", filter.Since)
@@ -97,7 +91,7 @@ All orders use the client's figures for all topics.`,
   streamhouse client list -o json | jq -r '.clients[] | select(.findings != []) | .name'`,
 		Args: exactArgs(),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
-			if err := checkClientFilter(cmd, filter); err != nil {
+			if err := checkClientFilter(filter); err != nil {
 				return err
 			}
 			if filter.Topic != "" && !cmd.Flags().Changed("since") {

@@ -38,7 +38,7 @@ client. If several users have a client of that name, the command shows each, unl
 			if filter.Name = args[0]; filter.Name == "" {
 				return usagef("NAME must not be empty")
 			}
-			if err := checkClientFilter(cmd, filter); err != nil {
+			if err := checkClientFilter(filter); err != nil {
 				return err
 			}
 			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {

@@ -126,8 +126,8 @@ func TestClientFlagsReachTheRequest(t *testing.T) {
 	s.requireFailures(map[string]string{
 		"client list --sort size":   `usage: --sort "size": must be one of name, write, read, requests, errors, producers, connections, new_connections`,
 		"client list --limit 0":     "usage: --limit 0: must be between 1 and 10000",
-		"client list --topic=":      "usage: --topic must not be empty",
-		"client describe x --user=": "usage: --user must not be empty",
+		"client list --topic=":      `usage: invalid argument "" for "--topic" flag: must not be empty`,
+		"client describe x --user=": `usage: invalid argument "" for "--user" flag: must not be empty`,
 	})
 	require.Equal(t, exitUsage, s.run("", "client", "describe", "").code)
 	require.Equal(t, "checkout-*\nexport\n:4\n", s.ok("", "__completeNoDesc", "client", "describe", ""))

@@ -47,7 +47,8 @@ the end of a partition. With --partial, it exits with 0.
 
 With --export, it prints the lines of -o json, each with the topic's number of partitions
 and the field "more", which is false in the last line of a complete export. "produce --import"
-writes them to another topic, and keeps every record in its partition.
+writes them to another topic, and keeps every record in its partition. An export first waits
+for open transactions, and is incomplete if one stays open for a quarter of --timeout.
 
 With --decode, it prints keys and values as JSON, using the schemas that their IDs name. A
 record that cannot be decoded is printed as bytes with the reason, and reading continues.

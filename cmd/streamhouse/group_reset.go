@@ -196,6 +196,11 @@ func (a *app) writeReset(format output.Format, r *groupResetRequest, plans []*of
 	if err := output.Write(a.stdout, format, j, rows, []string{r.group}); err != nil {
 		return err
 	}
+	if offset, ok := r.position.Offset(); ok {
+		for _, m := range plans[0].Moves {
+			a.noteRetention(client.TopicPartition{Topic: r.topic, Partition: m.Partition}, offset, m.To)
+		}
+	}
 	for _, t := range r.targets {
 		a.noteRetention(t.TopicPartition, t.Offset, planned[t.TopicPartition])
 	}

@@ -35,7 +35,10 @@ func TestOperatorCommandsPrintWhatTheyHaveAndFail(t *testing.T) {
 		},
 		"partition moves": {scaling, fromText(t, &streamhousev1.ListMovesResponse{}, `outdated: true moves {id: 77}`), "77", stale},
 		"topic list":      {data, fromText(t, &streamhousev1.ListTopicsResponse{}, `outdated: true topics {name: "old"}`), "old", stale},
-		"mirror list":     {mirrors, fromText(t, &streamhousev1.ListMirrorsResponse{}, `outdated: true mirrors {name: "old"}`), "old", stale},
+		"queue list": {
+			&streamhousev1.QueueService_ServiceDesc, fromText(t, &streamhousev1.ListQueuesResponse{}, `outdated: true queues {name: "old"}`), "old", stale,
+		},
+		"mirror list": {mirrors, fromText(t, &streamhousev1.ListMirrorsResponse{}, `outdated: true mirrors {name: "old"}`), "old", stale},
 		"mirror resume old": {
 			mirrors, fromText(t, &streamhousev1.ResumeMirrorResponse{},
 				`topics {name: "logs"} notices {kind: "topic" name: "a" message: "remains stopped" incomplete: true}`),

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -41,19 +42,6 @@ const (
 
 // jsonBufferBytes is the producer's buffer for JSON input. The default is just too small for the largest record.
 const jsonBufferBytes = 33 << 20
-
-// onceFlag returns a string flag that can be set only once. A plain string flag would silently ignore all values but
-// the last.
-func onceFlag(p *string) value[string] {
-	isSet := false
-	return value[string]{p, "string", func(s string) (string, error) {
-		if isSet {
-			return "", errors.New("the flag cannot be repeated; use cat to produce several files")
-		}
-		isSet = true
-		return s, nil
-	}}
-}
 
 func (a *app) produceCommand() *cobra.Command {
 	var f produceFlags
@@ -131,8 +119,7 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
 	schemaChoiceFlags(fl, "key", &f.keySchema)
 	schemaChoiceFlags(fl, "value", &f.valueSchema)
 	avroBytesFlag(fl, &f.valueSchema.AvroBytes, "bare")
-	f.file = "-"
-	fl.Var(onceFlag(&f.file), "file", "file to read; - is stdin")
+	fl.StringVar(&f.file, "file", "-", "file to read; - is stdin")
 	cmd.MarkFlagsMutuallyExclusive("key", "key-separator")
 	return cmd
 }
@@ -147,6 +134,8 @@ type produceJob struct {
 	create    int32
 	file      string
 	input     string
+	// inputIsExplicit is false if input is only the default.
+	inputIsExplicit bool
 	// described is the topic as the cluster has described it. It is empty until then.
 	described client.Topic
 	// placement and sequence check the lines of JSON input. line is the last one that was read, and origin describes it.
@@ -176,7 +165,7 @@ func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error
 		conn: &f.connection, topic: topic, file: f.file, create: f.create, acks: client.Acks(f.acks), delay: f.delay,
 		keying: lines.KeySpec{Separator: lines.Unescape(f.separator)}, input: f.input, keySchema: f.keySchema, valueSchema: f.valueSchema,
 		placement: lines.Placement{Exact: f.imports, Ignore: f.repartition || cmd.Flags().Changed("partition")},
-		sequence:  lines.Sequence{Partial: f.partial},
+		sequence:  lines.Sequence{Partial: f.partial}, inputIsExplicit: cmd.Flags().Changed("input"),
 	}
 	if !slices.Contains([]string{inputLines, inputJSON, inputWhole}, f.input) {
 		return nil, usagef("--input %q: must be lines, json or whole", f.input)
@@ -252,7 +241,7 @@ func (a *app) produceFrom(ctx context.Context, cl *client.Client, job *produceJo
 	}
 	defer checked.close()
 	reader := checked.reader
-	if err := a.checkDueTimes(ctx, job, client.NewAdmin(cl)); err != nil {
+	if err := a.checkDueTimes(ctx, job, client.NewAdmin(cl), checked.delayed); err != nil {
 		return err
 	}
 	if job.condition != nil {
@@ -386,7 +375,9 @@ func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
 			r.Headers = append(r.Headers, client.DeliverAt(time.Now().Add(j.delay)))
 		}
 		if j.dueTimes != nil {
-			j.dueTimes.check(r.Headers)
+			if err := j.dueTimes.check(r.Headers); err != nil {
+				return nil, &lines.InvalidError{Line: in.Number, Problem: "is not due yet, but " + err.Error()}
+			}
 		}
 		if j.partition != nil {
 			r.Partition = *j.partition
@@ -406,6 +397,12 @@ func (j *produceJob) record(line []byte, in *lines.Reader) (*client.Record, erro
 	if in.Number == 1 && j.input == inputLines {
 		if err := lines.CheckFirstLine(line); err != nil {
 			return nil, err
+		}
+		if !j.inputIsExplicit && lines.StartsExport(line) {
+			return nil, errors.New("the input is an export; add --import to copy its records, or --input lines to store its lines as values")
+		}
+		if j.keying.Separator != "" { // The mark would make the first key differ from its later occurrences.
+			line = bytes.TrimPrefix(line, []byte("\ufeff"))
 		}
 	}
 	if in.Number == 1 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
@@ -17,26 +18,33 @@ import (
 // adviceTimeout limits the requests that only lead to a warning. The command continues without those that fail.
 const adviceTimeout = time.Second
 
-// dueTimeCheck warns, once for each cause, of copied records that no queue will deliver at their due times. They are no
-// reason to fail, because the copy is still exact.
+// dueTimeCheck rejects a copied record that a queue would deliver before its due time. It only warns, once for each
+// cause, of a due time that is malformed or too late, because that job becomes a dead letter, and the copy is still
+// exact.
 type dueTimeCheck struct {
 	logf  func(format string, args ...any)
 	topic string
-	// checkQueues warns of the queues without delays. It runs for the first record with a due time, and is nil afterward.
-	checkQueues func()
+	// checkQueues returns an error if a queue of the topic has no delays. It queries the cluster only once.
+	checkQueues func() error
 	limitMs     int64
 
 	warnedOfForm, warnedOfLimit bool
 }
 
-func (a *app) newDueTimeCheck(ctx context.Context, admin *client.Admin, topic client.Topic) *dueTimeCheck {
-	return &dueTimeCheck{logf: a.logf, topic: topic.Name, limitMs: waitingRetentionMs(topic), checkQueues: func() {
-		ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+func (a *app) newDueTimeCheck(ctx context.Context, j *produceJob, admin *client.Admin) *dueTimeCheck {
+	checkQueues := sync.OnceValue(func() error {
+		ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
 		defer cancel()
-		if problem, _ := findIgnoredDelays(ctx, admin, topic.Name); problem != "" {
-			a.logf("warning: %s", problem)
+		problem, err := findIgnoredDelays(ctx, admin, j.topic)
+		if err != nil {
+			return fmt.Errorf("the check that the queues of topic %s have delays has failed: %w", j.topic, err)
 		}
-	}}
+		if problem != "" {
+			return errors.New(problem)
+		}
+		return nil
+	})
+	return &dueTimeCheck{logf: a.logf, topic: j.topic, limitMs: waitingRetentionMs(j.described), checkQueues: checkQueues}
 }
 
 func waitingRetentionMs(t client.Topic) int64 {
@@ -68,16 +76,27 @@ func findDueTimeProblem(value []byte, topic string, limitMs int64) (problem stri
 	}
 }
 
-func (c *dueTimeCheck) check(headers []client.Header) {
+// isDelayed reports whether the headers have a due time in the future.
+func isDelayed(headers []client.Header) bool {
 	value, found := dueTimeOf(headers)
 	if !found {
-		return
+		return false
 	}
-	if c.checkQueues != nil {
-		c.checkQueues()
-		c.checkQueues = nil
+	_, waitMs := findDueTimeProblem(value, "", fsm.Unlimited)
+	return waitMs > 0
+}
+
+func (c *dueTimeCheck) check(headers []client.Header) error {
+	value, found := dueTimeOf(headers)
+	if !found {
+		return nil
 	}
 	problem, waitMs := findDueTimeProblem(value, c.topic, c.limitMs)
+	if waitMs > 0 {
+		if err := c.checkQueues(); err != nil {
+			return err
+		}
+	}
 	warned := &c.warnedOfForm
 	if waitMs > 0 {
 		warned = &c.warnedOfLimit
@@ -86,30 +105,26 @@ func (c *dueTimeCheck) check(headers []client.Header) {
 		*warned = true
 		c.logf("warning: %s", problem)
 	}
+	return nil
 }
 
 // checkDueTimes fails if a queue would not honor the due time that --delay or --header gives all records. If there is
-// none, it prepares the check of the due times in the input.
-func (a *app) checkDueTimes(ctx context.Context, j *produceJob, admin *client.Admin) error {
+// none, it prepares the check of the due times in the input. delayed is set if the survey has found one in the future.
+func (a *app) checkDueTimes(ctx context.Context, j *produceJob, admin *client.Admin, delayed bool) error {
 	value, found := dueTimeOf(j.headers)
 	if j.delay > 0 {
 		value, found = client.DeliverAt(time.Now().Add(j.delay)).Value, true
 	}
+	check := a.newDueTimeCheck(ctx, j, admin)
 	if !found {
-		j.dueTimes = a.newDueTimeCheck(ctx, admin, j.described)
-		return nil
-	}
-	problem, waitMs := findDueTimeProblem(value, j.topic, waitingRetentionMs(j.described))
-	if problem == "" && (waitMs > 0 || j.delay > 0) {
-		ctx, cancel := context.WithTimeout(ctx, j.conn.timeout)
-		defer cancel()
-		var err error
-		if problem, err = findIgnoredDelays(ctx, admin, j.topic); err != nil {
-			return fmt.Errorf("check that the queues of topic %s have delays: %w", j.topic, err)
-		}
-	}
-	if problem != "" {
+		j.dueTimes = check
+	} else if problem, _ := findDueTimeProblem(value, j.topic, check.limitMs); problem != "" {
 		return errors.New("nothing was written, because " + problem)
+	}
+	if delayed || j.delay > 0 || isDelayed(j.headers) {
+		if err := check.checkQueues(); err != nil {
+			return fmt.Errorf("nothing was written, because %w", err)
+		}
 	}
 	return nil
 }

@@ -37,6 +37,8 @@ type survey struct {
 	largestLine  int64
 	// keylessLine is the first line without a key, or 0.
 	keylessLine int64
+	// delayed is set if a record has a due time in the future.
+	delayed bool
 	// reader returns the input from its first record on.
 	reader *lines.Reader
 	// spool is the temporary file, or nil.
@@ -226,6 +228,7 @@ func (s *survey) next(trial *produceJob, in *lines.Reader) error {
 	if r.Key == nil && s.keylessLine == 0 {
 		s.keylessLine = in.Number
 	}
+	s.delayed = s.delayed || isDelayed(r.Headers)
 	size := len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
 		size += len(h.Key) + len(h.Value)

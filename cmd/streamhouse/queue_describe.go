@@ -305,6 +305,9 @@ func (a *app) writeQueue(q client.Queue) error {
 		}
 	}
 	letters := "drops the records that fail permanently"
+	if len(q.Topics)+len(q.Partitions) == 0 && !q.HiddenTopics { // Without a topic, it has no automatic dead-letter topic either.
+		letters = "has no topics"
+	}
 	if q.DeadLetterTopic != "" {
 		where := groupNameText(q.DeadLetterTopic) // A Kafka client can set any name.
 		if fsm.IsLetterTopic(q.DeadLetterTopic) && len(q.Topics) > 1 {

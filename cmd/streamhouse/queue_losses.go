@@ -42,6 +42,11 @@ func (a *app) checkQueueLosses(ctx context.Context, admin *client.Admin, name st
 	default:
 		losses = slices.Concat(jobLoss(q, q.Topics, "drops"), letterLoss(q, ""))
 	}
+	for _, topic := range q.DeletedTopics {
+		if (change == nil || slices.Contains(change.RemoveTopics, topic)) && mayBeInTrash(describeCtx, admin, topic) {
+			losses = append(losses, "drops its jobs in the deleted topic "+topic+", which a restore would bring back")
+		}
+	}
 	if len(losses) == 0 {
 		return nil
 	}
@@ -51,6 +56,15 @@ func (a *app) checkQueueLosses(ctx context.Context, admin *client.Admin, name st
 	}
 	a.logf("%v", loss)
 	return nil
+}
+
+// mayBeInTrash is false only if the cluster confirms that a deleted topic cannot be restored.
+func mayBeInTrash(ctx context.Context, admin *client.Admin, topic string) bool {
+	if l := (&nameLookup{admin: admin}); l.isRestricted(ctx) {
+		return true
+	}
+	trash, err := admin.ListDeletedTopics(ctx, topic)
+	return err != nil || len(trash.Topics) > 0
 }
 
 func (a *app) lossesOfChange(q client.Queue, change *client.QueueChange) (losses []string, _ error) {
@@ -74,6 +88,9 @@ func (a *app) lossesOfChange(q client.Queue, change *client.QueueChange) (losses
 	losses = jobLoss(q, change.RemoveTopics, "drops")
 	if ends(groupconfig.BacklogRetain) {
 		losses = append(losses, jobLoss(q, q.Topics, "lets retention delete up to")...)
+	}
+	if q.HiddenTopics && (ends(groupconfig.BacklogRetain) || ends(groupconfig.DeadLetterRetain)) {
+		losses = append(losses, hiddenLoss)
 	}
 	removes := slices.ContainsFunc(change.RemoveTopics, func(t string) bool { return slices.Contains(known, t) })
 	if removes || ends(groupconfig.DeadLetterRetain) {

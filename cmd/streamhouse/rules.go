@@ -46,6 +46,8 @@ type rule struct {
 	confirm string
 	// partial is the help of --partial, which makes an incomplete result a success. Without it, there is no such flag.
 	partial string
+	// checksEnds is set if the command finds out itself whether a stale node has cost it anything; see checkCurrent.
+	checksEnds bool
 	// unknown lists the kinds of names that need not exist. The command gets the flag --new; see checkUnknownNames.
 	unknown []*nameKind
 	// creates is set if such a name is the normal case, which needs no note. It reports whether a command line allows one.
@@ -87,7 +89,7 @@ const (
 var rules = map[string]rule{
 	"acl add":    {effect: changes, unknown: aclKinds},
 	"acl list":   {unknown: usersOnly},
-	"acl remove": {effect: destroys, unknown: aclKinds},
+	"acl remove": {effect: destroys, unknown: aclKinds, partial: "succeed although a wider ACL allows what a missing one would have"},
 
 	"bench consume": {},
 	"bench e2e":     {effect: changes},
@@ -120,7 +122,7 @@ var rules = map[string]rule{
 	"completion": {},
 
 	"consume": {
-		effect: changes, when: withAnyFlag("group"), unknown: groupsOnly,
+		effect: changes, when: withAnyFlag("group"), unknown: groupsOnly, checksEnds: true,
 		partial: "succeed although records are missing from the output, or cannot be decoded",
 	},
 
@@ -227,8 +229,9 @@ func ruleOf(cmd *cobra.Command) (rule, bool) {
 	return r, ok
 }
 
-// addRuleFlags registers the flags that the rows of cmd and its descendants call for.
+// addRuleFlags guards the selectors of cmd and its descendants, and registers the flags that their rows call for.
 func addRuleFlags(cmd *cobra.Command) {
+	guardSelectors(cmd.Flags())
 	r, _ := ruleOf(cmd)
 	if r.partial != "" {
 		cmd.Flags().Bool("partial", false, r.partial)
@@ -276,7 +279,7 @@ func (a *app) incomplete(format string, args ...any) {
 // checkCurrent marks the result of a command that reads as incomplete, if it comes from a node that cannot reach the
 // metadata group. A command without --partial is one that reports that state itself.
 func (a *app) checkCurrent(admin *client.Admin) {
-	if a.rule.effectOf(a.command) == reads && a.rule.partial != "" && admin.Outdated() {
+	if a.rule.effectOf(a.command) == reads && a.rule.partial != "" && !a.rule.checksEnds && admin.Outdated() {
 		a.incomplete("the node cannot reach the metadata group, so its view may be stale")
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
 // schemaDeleteJSON is the output of -o json. Its field names are stable.
@@ -46,6 +47,9 @@ confirmation on a terminal, and otherwise requires --yes.`,
 				return a.confirmPermanentDelete(ctx, c.description, args[0], version)
 			}
 			return c.withConfirmedAdmin(ctx, a, permanent && !yes, prompt, func(ctx context.Context, admin *client.Admin) error {
+				if err := checkNotAlias(ctx, admin, args[0]); err != nil {
+					return err
+				}
 				deleted, err := admin.DeleteSchemaVersions(ctx, args[0], version, permanent)
 				if err != nil {
 					return withFlagNames(err)
@@ -61,6 +65,18 @@ confirmation on a terminal, and otherwise requires --yes.`,
 	cmd.Flags().BoolVar(&permanent, "permanent", false, "remove soft-deleted versions permanently")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c.withFlags(cmd)
+}
+
+// checkNotAlias returns an error if a deletion would follow an alias, and so hit another subject than the one that it
+// names.
+func checkNotAlias(ctx context.Context, admin *client.Admin, name string) error {
+	versions, _ := admin.ListSchemaVersions(ctx, name, true) // The deletion reports a missing subject or permission.
+	parse := func(subject string) schemas.Subject { return schemas.ParseSubject(subject, schemas.DefaultContext) }
+	if len(versions) == 0 || parse(versions[0].Subject) == parse(name) {
+		return nil
+	}
+	return fmt.Errorf(`%q is an alias of subject %q, so nothing was deleted; name that subject, or remove the alias with "schema config --alias ''"`,
+		name, versions[0].Subject)
 }
 
 func (a *app) confirmPermanentDelete(ctx context.Context, cluster, subject string, version int32) error {

@@ -21,7 +21,7 @@ type GroupMembership struct {
 
 // PartialLag says what is known of a lag that is absent.
 type PartialLag struct {
-	MinLag                  int64   `json:"min_lag,omitzero" doc:"A lower limit of the lag, if lag is absent. A partition without a commit adds the records that have arrived while the group had members."`
+	MinLag                  int64   `json:"min_lag,omitzero" doc:"A lower limit of the lag, if lag is absent. A partition without a commit adds the records that have arrived since the coordinator first saw it."`
 	MinLagSeconds           float64 `json:"min_lag_seconds,omitzero" doc:"A lower limit of the age of the oldest unread record, if lag_seconds is absent."`
 	PartitionsWithoutCommit int32   `json:"partitions_without_commit,omitzero" doc:"The number of partitions whose lag is unknown, because they have records but no committed offset."`
 }

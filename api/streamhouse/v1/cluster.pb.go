@@ -1457,7 +1457,8 @@ func (x *ListClusterEventsRequest) GetLimit() int32 {
 type ListClusterEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest events, newest first. Events about resources that the caller may not describe are omitted. If there are
-	// more events than the limit, trims and rebalances displace others only up to a quarter of it.
+	// more events than the limit, trims and rebalances displace others only up to a quarter of it, and up to half of it is
+	// reserved for changes.
 	Events []*ClusterEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// The nodes that did not respond or are too old to record events. Events that only they have seen are missing.
 	MissingNodes  []string `protobuf:"bytes,2,rep,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`

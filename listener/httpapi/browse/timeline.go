@@ -50,8 +50,8 @@ func (h horizon) isStray(stamps []stamp) bool {
 		if s.time < stamps[0].time {
 			older++
 		}
-		if records, bytes = records+1, bytes+int(s.bytes); h.full(records, bytes) {
-			break
+		if records, bytes = records+1, bytes+int(s.bytes); h.full(records, bytes) || 2*max(older, records-older) > h.records {
+			break // The rest of the horizon cannot change a majority of all of it.
 		}
 	}
 	return older >= 2 && 2*older > records // a single older record can be the stray one itself

@@ -3966,7 +3966,7 @@ type GroupPartitionReport struct {
 	ProduceRate    *float64               `protobuf:"fixed64,4,opt,name=produce_rate,json=produceRate,proto3,oneof" json:"produce_rate,omitempty"`
 	ConsumeRate    *float64               `protobuf:"fixed64,5,opt,name=consume_rate,json=consumeRate,proto3,oneof" json:"consume_rate,omitempty"`
 	CatchUpSeconds *float64               `protobuf:"fixed64,6,opt,name=catch_up_seconds,json=catchUpSeconds,proto3,oneof" json:"catch_up_seconds,omitempty"`
-	// The records that have arrived while the group had members but no committed offset, and the age of the first.
+	// The records that have arrived while the group had no committed offset, and the age of the first.
 	ArrivedRecords int64   `protobuf:"varint,7,opt,name=arrived_records,json=arrivedRecords,proto3" json:"arrived_records,omitempty"`
 	ArrivedSeconds float64 `protobuf:"fixed64,8,opt,name=arrived_seconds,json=arrivedSeconds,proto3" json:"arrived_seconds,omitempty"`
 	unknownFields  protoimpl.UnknownFields

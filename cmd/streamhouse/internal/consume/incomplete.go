@@ -12,6 +12,8 @@ type shortfall struct {
 	// noEnds is why the end offsets are unknown, and unread lists the partitions that then returned no records.
 	noEnds error
 	unread []int32
+	// blocked is why an export ends before records that were acknowledged before it started, or "".
+	blocked string
 	// deleted counts the offsets that were deleted before they could be read.
 	deleted int64
 	// lacksKeys is set if an export of a compacted topic has stopped before the records that replace removed ones.
@@ -22,6 +24,9 @@ type shortfall struct {
 func (r *session) reasons() (reasons []string) {
 	if r.short.noEnds != nil && (len(r.short.unread) > 0 || !r.sink.Full() && !r.reachedUntil()) {
 		reasons = append(reasons, "newer records may exist, because no leader has confirmed the end: "+r.short.noEnds.Error())
+	}
+	if r.short.blocked != "" && !r.sink.Full() {
+		reasons = append(reasons, r.short.blocked)
 	}
 	if n := r.short.deleted; n > 0 {
 		reasons = append(reasons, "it lacks "+output.Count(n, "deleted record"))

@@ -75,6 +75,7 @@ func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf 
 			logf("partition %d: retention deleted %s that the group had not read", p, output.Count(r.expired[p], "record"))
 		}
 	}
+	r.awaitTransactions(ctx, parts)
 	if j.Group != "" && j.Partition == nil {
 		err = r.readAsMember(ctx, parts)
 	} else {

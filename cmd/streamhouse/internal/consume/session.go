@@ -186,6 +186,8 @@ func (r *session) handlePollError(err error) error {
 		return nil // the partition's turn is over, so the error is from a prefetch beyond its end
 	case errors.Is(err, client.ErrOffsetOutOfRange) && (!byOffset || r.job.Partial || at > offset):
 		err = r.skipDeleted(p)
+	case errors.Is(err, client.ErrOffsetOutOfRange) && logStartOf(p) > offset:
+		return fmt.Errorf("%w; add --partial to start at the log start offset", p.Err)
 	case r.job.Partition != nil || byOffset:
 		return p.Err
 	}
@@ -195,18 +197,22 @@ func (r *session) handlePollError(err error) error {
 	return err
 }
 
+// logStartOf returns the log start offset that an error reports, or 0.
+func logStartOf(p *client.PartitionError) (start int64) {
+	if e, ok := errors.AsType[*client.Error](p.Err); ok {
+		start, _ = strconv.ParseInt(e.Metadata["log_start_offset"], 10, 64)
+	}
+	return start
+}
+
 // skipDeleted seeks to the log start offset if the partition's position is below it.
 func (r *session) skipDeleted(p *client.PartitionError) error {
 	at, err := r.consumer.Position(p.TopicPartition)
 	if err != nil {
 		return err
 	}
-	e, ok := errors.AsType[*client.Error](p.Err)
-	if !ok {
-		return p
-	}
-	start, err := strconv.ParseInt(e.Metadata["log_start_offset"], 10, 64)
-	if err != nil || start <= at {
+	start := logStartOf(p)
+	if start <= max(at, 0) {
 		return p
 	}
 	r.logf("partition %d: records %d to %d were deleted; resuming at %d", p.Partition, at, start-1, start)

@@ -89,3 +89,8 @@ func checkExportable(r *client.Record) error {
 	}
 	return nil
 }
+
+// StartsExport reports whether a line is the first of an export.
+func StartsExport(line []byte) bool {
+	return bytes.HasPrefix(line, []byte(`{"topic":`)) && bytes.Contains(line, []byte(`,"export_records":`))
+}

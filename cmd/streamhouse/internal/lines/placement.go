@@ -137,19 +137,19 @@ func (p *Placement) End() error {
 	if p.explainsSample(p.Partitions) {
 		return nil
 	}
-	if len(p.sample) < minSampleKeys {
-		return fmt.Errorf("the keys of the input are not where producers would put them in a topic with %s; "+adviseRepartition+
-			`; to keep the partitions anyway, add "topic_partitions":%d to each line`,
-			output.Count(p.Partitions, "partition"), "as many partitions as the original", p.Partitions)
-	}
-	for count := p.highest + 1; count <= maxInferredCount; count++ {
+	for count := p.highest + 1; len(p.sample) >= minSampleKeys && count <= maxInferredCount; count++ {
 		if p.explainsSample(count) {
 			inferred := output.Count(count, "partition")
 			return fmt.Errorf("the keys of the input are placed as in a topic with %s, but %s %d; "+adviseRepartition,
 				inferred, p.Target, p.Partitions, inferred)
 		}
 	}
-	return nil // The application has a partitioner of its own.
+	if len(p.sample) >= minSampleKeys && p.highest+1 == p.Partitions {
+		return nil // The application has a partitioner of its own.
+	}
+	return fmt.Errorf("the keys of the input are not where producers would put them in a topic with %s; "+adviseRepartition+
+		`; to keep the partitions anyway, add "topic_partitions":%d to each line`,
+		output.Count(p.Partitions, "partition"), "as many partitions as the original", p.Partitions)
 }
 
 // explainsSample reports whether a common partitioner puts the sampled keys where they are.
