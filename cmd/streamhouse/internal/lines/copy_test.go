@@ -67,7 +67,7 @@ func TestPlacementInfersThePartitionCountFromTheKeys(t *testing.T) {
 		}
 		fits := source == target
 		if kind == len(keyHashes) {
-			fits = target >= 2
+			fits = target == 2
 		}
 		require.Equal(t, fits, errors.Join(err, p.End()) == nil, "hash %d, from %d to %d partitions", kind, source, target)
 	}
