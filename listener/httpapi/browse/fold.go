@@ -47,10 +47,10 @@ func appendFolded(dst, src []byte) []byte {
 			continue
 		}
 		c, size := utf8.DecodeRune(src)
-		switch {
-		case size == 1:
+		switch size {
+		case 1:
 			dst = append(dst, src[0])
-		case size == 2:
+		case 2:
 			dst = utf8.AppendRune(dst, folds[c])
 		default:
 			dst = utf8.AppendRune(dst, foldRune(c))
