@@ -37,7 +37,11 @@ func TestManualExample(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		t.Logf("$ %s\n%s", step.Command, out)
 		require.NoError(t, err)
-		require.True(t, doctest.MatchesOutput(step.Shown, string(out), manualTime), "the page shows:\n%s", step.Shown)
+		// A reader uses the default address, so only a command that destroys something names the cluster.
+		line := "using cluster streamhouse at " + strings.Join(c.Addrs(), ",") + "\n"
+		shownLine := regexp.MustCompile(`^using cluster .*\n`).FindString(step.Shown)
+		printed := strings.Replace(string(out), line, shownLine, 1)
+		require.True(t, doctest.MatchesOutput(step.Shown, printed, manualTime), "the page shows:\n%s", step.Shown)
 		if strings.HasSuffix(step.Command, "-- false") {
 			start, attempts = before.Truncate(time.Millisecond), manualTime.FindAllString(string(out), -1)
 			c.awaitDrained("mailer") // The letter is stored before a reader can type the next command.
