@@ -15,7 +15,8 @@ import (
 )
 
 // compareSearchWithRelease compares how fast searches scan, in both directions. A rare text does not occur, so the
-// search reads the whole topic. A common one is in one line of each batch, so the search can reach its limit.
+// search reads the whole topic. A common one is in one line of each batch, so the search can reach its limit. A key is
+// the cheapest filter, and so shows the cost of the order.
 func compareSearchWithRelease(b *testing.B, baseline string) {
 	b.Helper()
 	lines := logLines(b)
@@ -25,11 +26,13 @@ func compareSearchWithRelease(b *testing.B, baseline string) {
 		b.Run(fmt.Sprintf("partitions=%d", partitions), func(b *testing.B) {
 			ours, theirs := startSearchable(b, "", partitions, lines, batches), startSearchable(b, baseline, partitions, lines, batches)
 			d := comparison{clusters: []*harness.Cluster{ours, theirs}, baselineName: "baseline"}
-			for _, match := range []struct{ name, text string }{{"rare", "timeout+exceeded"}, {"common", "connection+reset"}} {
+			for _, match := range []struct{ name, filter string }{
+				{"rare", "text=timeout+exceeded"}, {"common", "text=connection+reset"}, {"key", "key=absent"},
+			} {
 				for _, from := range []string{"start", "end"} {
 					b.Run(match.name+"/from="+from, func(b *testing.B) {
 						rate := func(c *harness.Cluster) func() float64 {
-							return medianOfPasses(func() float64 { return usefulScanRate(b, c.Nodes[0], "text="+match.text+"&from="+from) })
+							return medianOfPasses(func() float64 { return usefulScanRate(b, c.Nodes[0], match.filter+"&from="+from) })
 						}
 						label := fmt.Sprintf("search in %d partitions from the %s, %s match", partitions, from, match.name)
 						d.runNRounds(b, 20, label, "k records/s", atLeast(0.95), rate(ours), rate(theirs))
