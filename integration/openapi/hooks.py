@@ -66,6 +66,8 @@ def before_call(context, case, kwargs):
     for name, value in case.path_parameters.items():
         if name in existing and (steer or value in RESERVED):
             case.path_parameters[name] = existing[name]
+    if steer and case.query:  # A generated id or revision matches no object.
+        case.query = {name: value for name, value in case.query.items() if name not in ("if_id", "if_revision")}
     if steer and isinstance(case.body, dict):
         case.body = case.body | {name: existing[name] for name in ("topic", "node") if name in case.body}
     if steer and operation == "GetTransaction" and "id" in (case.query or {}):
