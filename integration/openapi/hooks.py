@@ -29,14 +29,28 @@ DISPOSABLE = {
     "AlterTopic": {"topic": "altered"},
     "AlterTopicConfigs": {"topic": "altered"},
     "DeleteTopic": {"topic": "disposable"},
+    "DeleteTopicPermanently": {"topic": "doomed"},
     "DeleteGroup": {"group": "disposable"},
     "UndoGroup": {"group": "disposable"},
+    "PlanGroupUndo": {"group": "reset"},
+    "UndeleteTopic": {"topic": "trashed"},
+    "TrimTopic": {"topic": "altered"},
     "AlterQueue": {"queue": "altered-queue"},
     "DeleteQueue": {"queue": "disposable-queue"},
     "AlterSubject": {"subject": "altered-value"},
     "RegisterSchema": {"subject": "altered-value"},
     "DeleteSubject": {"subject": "disposable-value"},
     "DeleteUser": {"user": "disposable"},
+}
+
+GUARDS = ("if_id", "if_revision")
+
+# Hardly any generated body of these operations is valid.
+BODIES = {
+    "CommitOffsets": {"offsets": [{"partition": 0, "offset": "1"}]},
+    "DeleteTopicPermanently": {},
+    "TrimTopic": {"partitions": [{"partition": 0, "log_start_offset": "0"}]},
+    "UndeleteTopic": {},
 }
 
 # Schemathesis also takes values from examples and responses. These names are always replaced, so that it cannot delete
@@ -66,8 +80,10 @@ def before_call(context, case, kwargs):
     for name, value in case.path_parameters.items():
         if name in existing and (steer or value in RESERVED):
             case.path_parameters[name] = existing[name]
-    if steer and case.query:  # A generated id or revision matches no object.
-        case.query = {name: value for name, value in case.query.items() if name not in ("if_id", "if_revision")}
+    if steer and case.query:  # The node rejects an empty value, and a generated id or revision matches no object.
+        case.query = {name: value for name, value in case.query.items() if value != "" and name not in GUARDS}
+    if steer and operation in BODIES and isinstance(case.body, dict) and not case.query:
+        case.body = BODIES[operation]
     if steer and isinstance(case.body, dict):
         case.body = case.body | {name: existing[name] for name in ("topic", "node") if name in case.body}
     if steer and operation == "GetTransaction" and "id" in (case.query or {}):

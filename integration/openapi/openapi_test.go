@@ -151,6 +151,12 @@ func (c *client) createResources() (env []string) {
 		c.call(http.MethodPut, "/groups/"+name+"/offsets/orders", `{"offsets":[{"partition":0,"offset":"1"}]}`, nil)
 		c.call(http.MethodPost, "/users", `{"name":"`+name+`"}`, nil)
 	}
+	for _, offset := range []string{"1", "0"} {
+		c.call(http.MethodPut, "/groups/reset/offsets/orders?reset=true", `{"offsets":[{"partition":0,"offset":"`+offset+`"}]}`, nil)
+	}
+	c.call(http.MethodPost, "/topics", `{"name":"doomed"}`, nil)
+	c.call(http.MethodPost, "/topics", `{"name":"trashed"}`, nil)
+	c.call(http.MethodDelete, "/topics/trashed", "", nil)
 	c.call(http.MethodPost, "/cluster/moves", `{"topic":"altered","shard":0}`, nil)
 	var page struct {
 		Cursor string `json:"next_cursor"`
