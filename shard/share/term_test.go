@@ -1,6 +1,7 @@
 package share
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -202,6 +203,10 @@ func TestStaleViewDoesNotRecreateDeletedQueue(t *testing.T) {
 		f.set(func() { f.staleView = old })
 		f.elect()
 		_, err := f.try(f.request("", 1))
+		if errors.Is(err, errNotReady) { // The request has raced with the start of the new leader, so a client would retry.
+			synctest.Wait()
+			_, err = f.try(f.request("", 1))
+		}
 		require.ErrorIs(t, err, ErrNotSubscribed)
 		require.False(t, f.hasState())
 	})
