@@ -140,9 +140,6 @@ func (w *workload) readJournals() {
 	}
 }
 
-// stackLogBytes is how much of a driver's log a stall reports.
-const stackLogBytes = 16 << 10
-
 // await waits until the journal meets a condition. If the clients stall, it makes the drivers log their stacks.
 func (w *workload) await(condition func(context.Context) error) {
 	err := w.cluster.poll(func(ctx context.Context) error {
@@ -159,8 +156,7 @@ func (w *workload) await(condition func(context.Context) error) {
 		require.NoError(w.t, pause.For(w.t.Context(), time.Second))
 		// The logs at the end of a test lack the stacks, because the drivers report errors while the cluster stops.
 		for name, p := range w.processes {
-			log := p.Log()
-			w.t.Logf("the log of the %s driver ends with:\n%s", name, log[max(len(log)-stackLogBytes, 0):])
+			w.t.Logf("the log of the %s driver ends with:\n%s", name, p.LogTail())
 		}
 		w.t.Fatalf("STALLED for %v without a fault: %v", timeout, err)
 	}
